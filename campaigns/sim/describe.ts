@@ -77,7 +77,7 @@ const KINDS: Readonly<Record<number, string>> = Object.freeze({
   [EntryKind.Time]: 'time',
   [EntryKind.FeatureLevel]: 'feature level',
   [EntryKind.Expiry]: 'expiry',
-  [EntryKind.Mirroring]: 'mirroring',
+  [EntryKind.ArchiveOrStandby]: 'mirroring',
 })
 
 function describeEntry(entry: LogEntry): string {

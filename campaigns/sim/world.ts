@@ -24,7 +24,7 @@ import { UNTRACKED_PREFIX, isFast } from './workload/operation.ts'
 import { UnaryClient } from './workload/unary-client.ts'
 import { SimulatedWatcher } from './workload/watcher.ts'
 import { ROOT } from '../../src/kv/access/access-control.ts'
-import type { RightsChange } from '../../src/wire/access-control.ts'
+import type { AccessChange } from '../../src/wire/access-control.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 import type { Replica } from '../../src/replica/replica.ts'
 import type { LoadedReplica } from '../../src/replica/loading.ts'
@@ -142,7 +142,7 @@ export class World extends Stage implements FaultTarget, NodeHost {
   }
 
   /** Proposes a change to users or limits at the leader, as root. It may fail. */
-  changeRights(change: RightsChange): void {
+  changeRights(change: AccessChange): void {
     void this.writeAsRoot({ type: 'rights', ...change })
   }
 

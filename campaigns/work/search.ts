@@ -1,7 +1,7 @@
 import { KV_TUNING } from '../../src/kv/limits.ts'
 import { Cost } from '../../src/kv/long-work.ts'
 import type { Operation } from '../../src/kv/types.ts'
-import { type RightsChange, toRightsChange } from '../../src/wire/access-control.ts'
+import { type AccessChange, toAccessChange } from '../../src/wire/access-control.ts'
 import { encodeCommand } from '../../src/wire/command.ts'
 import { NO_BYTES } from '../../src/wire/protobuf.ts'
 import { keyAfter, type KeyRange, prefixEnd, WHOLE_RANGE } from '../../src/wire/range.ts'
@@ -93,12 +93,12 @@ function setQuotas(replica: Replica, rng: Rng): void {
   const maxKeys = rng.pick([1, 1_000_000])
   for (const prefix of ['', ...PREFIXES, ...times(100, (i) => keyOf('new/', i))]) {
     const quota = { prefix: bytes(prefix), maxKeys, maxBytes: 0, mode: 'log' } as const
-    replica.run({ type: 'rights', ...toRightsChange({ action: 'setQuota', quota }) })
+    replica.run({ type: 'rights', ...toAccessChange({ action: 'setQuota', quota }) })
   }
 }
 
 function addUser(replica: Replica): void {
-  const changes: Partial<RightsChange>[] = [
+  const changes: Partial<AccessChange>[] = [
     { action: 'addUser', user: 'root' },
     { action: 'addUser', user: 'app' },
     { action: 'addRole', role: 'app' },

@@ -6,7 +6,7 @@ import { missingLeases } from '../kv/replay.ts'
 import { KvStateMachine } from '../kv/state-machine.ts'
 import { EntryKind } from '../raft/types.ts'
 import { sealEntries } from '../wire/entry.ts'
-import { type MirroringChange, mirroringChange } from '../wire/mirroring.ts'
+import { type ArchiveOrStandbyChange, archiveOrStandbyChange } from '../wire/archive-and-standby.ts'
 import { hasChanges, hasEvent, type RevisionRecord } from '../wire/revision-record.ts'
 import { checkpoint } from '../storage/recovery/copy.ts'
 import type { StateStore } from '../storage/state/state-store.ts'
@@ -109,9 +109,11 @@ function replay(machine: KvStateMachine, records: readonly RevisionRecord[]): vo
   apply(machine, { type: 'replay', records: completed })
 }
 
-function apply(machine: KvStateMachine, change: MirroringChange): void {
-  const data = mirroringChange.encode(change)
-  const [entry] = sealEntries(machine.applied, machine.applied.term, [{ kind: EntryKind.Mirroring, data }])
+function apply(machine: KvStateMachine, change: ArchiveOrStandbyChange): void {
+  const data = archiveOrStandbyChange.encode(change)
+  const [entry] = sealEntries(machine.applied, machine.applied.term, [
+    { kind: EntryKind.ArchiveOrStandby, data },
+  ])
   const result = machine.apply(entry!)
   if ('code' in result)
     throw new DamagedDataError(

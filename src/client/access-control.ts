@@ -4,8 +4,8 @@ import type { KeyRange } from '../wire/range.ts'
 import {
   hashPassword,
   type Permission,
-  type RightsChange as WireChange,
-  type RightsTable,
+  type AccessChange as WireChange,
+  type AccessTable,
 } from '../wire/access-control.ts'
 import type { IssueTokenRequest, IssueTokenResponse } from '../wire/unary/access-control.ts'
 import { checkOptions } from './arguments.ts'
@@ -94,7 +94,7 @@ const NO_CHANGE: WireChange = Object.freeze({
 })
 
 /** The fields of each action, besides `action` itself. */
-const FIELDS: Readonly<Record<RightsChange['action'], readonly string[]>> = Object.freeze({
+const FIELDS: Readonly<Record<AccessControlChange['action'], readonly string[]>> = Object.freeze({
   enable: ['force'],
   disable: ['force'],
   addUser: ['user', 'password'],
@@ -109,7 +109,7 @@ const FIELDS: Readonly<Record<RightsChange['action'], readonly string[]>> = Obje
 })
 
 /** Fields that are tolerated because they only describe the user or permission that the action applies to. */
-const IGNORED: Readonly<Partial<Record<RightsChange['action'], readonly string[]>>> = Object.freeze({
+const IGNORED: Readonly<Partial<Record<AccessControlChange['action'], readonly string[]>>> = Object.freeze({
   deleteUser: ['password'],
   grantRole: ['password'],
   revokeRole: ['password'],
@@ -118,7 +118,7 @@ const IGNORED: Readonly<Partial<Record<RightsChange['action'], readonly string[]
 
 /** Validates a change and hashes its password. Rejects with InvalidArgumentError. */
 export async function toWireChange(
-  change: RightsChange | IssuerChange,
+  change: AccessControlChange | IssuerChange,
   { limits, prefix }: Namespace,
 ): Promise<WireChange> {
   if (typeof change !== 'object' || change === null)
@@ -163,7 +163,7 @@ export async function toWireChange(
  * Throws InvalidArgumentError for a meaningful field that the action would ignore, such as `role` with `addUser`. The
  * object that added a user or granted a permission can be reused to remove it.
  */
-function checkExtraFields(change: RightsChange): void {
+function checkExtraFields(change: AccessControlChange): void {
   const { action } = change
   const known = new Set(['action', ...FIELDS[action]])
   const isKnownField = (name: string) => Object.values(FIELDS).some((fields) => fields.includes(name))
@@ -175,7 +175,7 @@ function checkExtraFields(change: RightsChange): void {
 }
 
 /** Without this check, a missing password would remove the user's, and `write: 'false'` would allow writes. */
-function checkFieldTypes(change: RightsChange): void {
+function checkFieldTypes(change: AccessControlChange): void {
   for (const name of FIELDS[change.action]) {
     const value = (change as Readonly<Record<string, unknown>>)[name]
     if (change.action === 'addUser' && name === 'password' && value === undefined) continue
@@ -194,7 +194,7 @@ function permissionOf({ from, to }: KeyRange, read: boolean, write: boolean): Pe
 }
 
 /** Converts users and roles from the wire format to the public type. */
-export function toRights({ enabled, users, roles, issuers }: RightsTable): Rights {
+export function toAccessControl({ enabled, users, roles, issuers }: AccessTable): AccessControl {
   return {
     ...(issuers && { issuers }),
     enabled,

@@ -1,12 +1,17 @@
 import { type BalsaError, PermissionDeniedError, UnauthenticatedError } from '../errors.ts'
 import { type CallOptions, checkOptions, checkTimeout, signalOf } from './arguments.ts'
 import { promiseOf } from './promise.ts'
-import { type AccessControl, type AccessControlChange, toWireChange, toRights } from './access-control.ts'
+import {
+  type AccessControl,
+  type AccessControlChange,
+  toWireChange,
+  toAccessControl,
+} from './access-control.ts'
 import { type ChangeOptions, changeRequest, type Member, type MemberChange } from './members.ts'
 import type { IssuerChange } from './issuers.ts'
 import type { ClientDeps } from './deps.ts'
 
-const RIGHTS_OPTIONS = new Set(['own', 'timeoutMs', 'signal'])
+const ACCESS_CONTROL_OPTIONS = new Set(['own', 'timeoutMs', 'signal'])
 
 /** A dummy key for reads whose only purpose is to find the leader. */
 const PROBE_KEY = Buffer.from('\0')
@@ -34,11 +39,11 @@ export function readAccessControl(
 ): Promise<AccessControl> {
   const { requests, timeoutMs: defaultMs } = deps
   return promiseOf(method, undefined, (resolve, reject) => {
-    const { own, timeoutMs } = checkOptions(options, RIGHTS_OPTIONS) ?? {}
-    requests.queryRights(
+    const { own, timeoutMs } = checkOptions(options, ACCESS_CONTROL_OPTIONS) ?? {}
+    requests.queryAccessControl(
       own,
       checkTimeout(timeoutMs ?? defaultMs),
-      (table) => resolve(toRights(table)),
+      (table) => resolve(toAccessControl(table)),
       reject,
       signalOf(options),
     )

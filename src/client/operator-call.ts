@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ArchiveStatus, SetArchiveRequest } from '../wire/archive.ts'
 import type { FollowRequest, FollowResponse } from '../wire/follow.ts'
-import { toRightsChange } from '../wire/access-control.ts'
+import { toAccessChange } from '../wire/access-control.ts'
 import type { LimitChange, LimitsResponse } from '../wire/limits.ts'
 import {
   followMethod,
@@ -41,7 +41,7 @@ export function callFollow(request: FollowRequest, options: OperatorOptions): Pr
 
 /** Sets or removes a quota or a rate limit. Rejects like `unaryCall`. */
 export async function setLimit(change: LimitChange, options: OperatorOptions): Promise<void> {
-  await retryWhileRefused(options, () => callAsOperator(setLimitMethod, toRightsChange(change), options))
+  await retryWhileRefused(options, () => callAsOperator(setLimitMethod, toAccessChange(change), options))
 }
 
 /** Lists the quotas, with their usage, and the rate limits that the caller may see. Rejects like `unaryCall`. */

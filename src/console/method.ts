@@ -13,7 +13,7 @@ import type { ResponseOf, Api, RequestOf } from './api.ts'
 import type { RaftRecorder } from './raft/recorder.ts'
 import type { ControlNode } from './raft/types.ts'
 import type { Admission } from '../requests/admission.ts'
-import type { Identity } from '../kv/access/identity.ts'
+import type { CallerIdentity } from '../kv/access/identity.ts'
 import type { ErrorHandler } from '../error-handler.ts'
 
 /** The node components that the console's methods depend on. */
@@ -41,7 +41,7 @@ export interface ConsoleDeps {
  * logged in.
  */
 export interface ConsoleCaller extends Caller {
-  readonly user: Identity
+  readonly user: CallerIdentity
   /** True if it uses TLS or loopback. */
   readonly isSecure: boolean
   readonly isLoopback: boolean

@@ -9,7 +9,7 @@ import type { ApplyResult, Command, CommandResult, Operation, SessionChange } fr
 import type { WriteContext, Outcome, Writes } from './writes.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import { fastKeys, isPlainPut } from '../wire/fast-writes.ts'
-import type { ArchiveAndStandby } from '../wire/mirroring.ts'
+import type { ArchiveAndStandby } from '../wire/archive-and-standby.ts'
 import type { Meta } from './layout.ts'
 import { quotaRefusal } from './quota-guard.ts'
 import { standbyRefusal } from './standby.ts'
@@ -44,14 +44,14 @@ export class Commands {
     if (denied !== undefined) return denied
     if (command.session === 0) return this.#run(command, context, undefined)
     const isPromised = command.fast === true && context.featureLevel >= Level.FastWrites
-    const admission = this.#sessions.admit(command, context.clusterTimeMs, isPromised)
-    if (admission.outcome === 'refuse') return admission.refusal
-    if (admission.outcome === 'duplicate') {
-      return !admission.response.succeeded && isPlainPut(command.operation)
+    const check = this.#sessions.checkSequence(command, context.clusterTimeMs, isPromised)
+    if (check.outcome === 'refuse') return check.refusal
+    if (check.outcome === 'duplicate') {
+      return !check.response.succeeded && isPlainPut(command.operation)
         ? quotaRefusal('quota exceeded: an earlier attempt of this write was rejected')
-        : toCommandResult(admission.response)
+        : toCommandResult(check.response)
     }
-    return this.#run(command, context, admission.session)
+    return this.#run(command, context, check.session)
   }
 
   #run(
@@ -146,8 +146,8 @@ export class Commands {
       if (keys === undefined || !isImmediate(operation)) continue
       // No leader acknowledges a write under a quota early, and the quotas have not changed since either.
       if (this.#writes.hasQuota(keys)) continue
-      const admission = this.#sessions.admit(command, context.clusterTimeMs, true)
-      if (admission.outcome !== 'apply') continue
+      const check = this.#sessions.checkSequence(command, context.clusterTimeMs, true)
+      if (check.outcome !== 'apply') continue
       const isRepeat = keys.some((key) => changedKeys.has(key))
       const outcome = this.#writes.apply(operation, isRepeat ? this.revision : before, context)
       if ('code' in outcome) continue
@@ -155,7 +155,7 @@ export class Commands {
       this.revision = Math.max(this.revision, outcome.revision)
       const { revision } = this
       const { succeeded } = outcome
-      this.#sessions.keep(admission.session, {
+      this.#sessions.keep(check.session, {
         sequence: command.sequence,
         revision,
         succeeded,
@@ -193,13 +193,13 @@ export class Commands {
     if (operation.type === 'rights') {
       const next = applyAccessChange(this.accessControl, operation, context.featureLevel)
       if (!(next instanceof AccessControl)) return next
-      return runStep(this.#replaceRights(next))
+      return runStep(this.#replaceAccessControl(next))
     }
     if (operation.type === 'transaction') return this.#writes.transact(operation, this.revision, context)
     return this.#writes.revoke(operation, this.revision)
   }
 
-  *#replaceRights(next: AccessControl): LongWork<Outcome> {
+  *#replaceAccessControl(next: AccessControl): LongWork<Outcome> {
     const { quotas } = next.limits
     if (quotas !== this.accessControl.limits.quotas) yield* this.#writes.trackQuotas(quotas)
     this.accessControl = next

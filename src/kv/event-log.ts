@@ -1,6 +1,6 @@
 import { bytes, list, message, optional, uint } from '../wire/codec.ts'
 import { leaseId } from '../wire/leases.ts'
-import type { EventRange, ArchiveAndStandby } from '../wire/mirroring.ts'
+import type { EventRange, ArchiveAndStandby } from '../wire/archive-and-standby.ts'
 import { noItemLimit, hasEvent, type RecordedLease, recordedLease } from '../wire/revision-record.ts'
 import { Level } from './feature-level.ts'
 import {

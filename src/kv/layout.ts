@@ -8,7 +8,11 @@ import { assertKnownLevel, isNewer } from './feature-level.ts'
 import { Lineage } from './history/lineage.ts'
 import { AccessControl } from './access/access-control.ts'
 import type { RevisionMark } from './history/revision-marks.ts'
-import { type ArchiveAndStandby, mirroringState, NO_ARCHIVE_OR_STANDBY } from '../wire/mirroring.ts'
+import {
+  type ArchiveAndStandby,
+  archiveAndStandbyState,
+  NO_ARCHIVE_OR_STANDBY,
+} from '../wire/archive-and-standby.ts'
 
 /**
  * The first byte of each key in the state store: `c` plus an id for a client session, `e` plus a number for an event
@@ -207,7 +211,7 @@ export function encodeMeta(meta: Meta): Uint8Array {
   writer.optionalUint(18, meta.featureLevel)
   writer.optionalBytes(19, meta.accessControl.encoded)
   writer.optionalBytes(20, meta.lineage.encoded)
-  writer.optionalBytes(21, mirroringState.encode(meta.archiveAndStandby))
+  writer.optionalBytes(21, archiveAndStandbyState.encode(meta.archiveAndStandby))
   return sealedRecord(META_KEY, writer.finish())
 }
 
@@ -272,7 +276,7 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
     else if (tag === 0x9a && isNewer(meta)) reader.skip(tag)
     else if (tag === 0x9a) meta.accessControl = AccessControl.decode(reader.bytes())
     else if (tag === 0xa2) meta.lineage = Lineage.decode(reader.bytes())
-    else if (tag === 0xaa) meta.archiveAndStandby = mirroringState.decode(reader.bytes())
+    else if (tag === 0xaa) meta.archiveAndStandby = archiveAndStandbyState.decode(reader.bytes())
     else reader.skip(tag)
   }
   return meta

@@ -1,4 +1,4 @@
-import type { RightsChange } from '../wire/access-control.ts'
+import type { AccessChange } from '../wire/access-control.ts'
 import { type ErrorDetail, invalid } from '../wire/error-detail.ts'
 import { keyString } from '../wire/transaction.ts'
 import type { Limits, Quota, RateLimit } from '../wire/limits.ts'
@@ -18,7 +18,7 @@ export const MAX_QUOTA_PREFIX_BYTES = 1024
  */
 export function limitsAfter(
   limits: Limits,
-  { action, quota, rateLimit }: RightsChange,
+  { action, quota, rateLimit }: AccessChange,
   validSubject: RegExp,
 ): Limits | ErrorDetail {
   if (action === 'setQuota' || action === 'removeQuota') {

@@ -1,5 +1,9 @@
 import { type ErrorDetail, invalid } from '../wire/error-detail.ts'
-import type { ArchiveAndStandby, MirroringChange, MirroringChangeOf } from '../wire/mirroring.ts'
+import type {
+  ArchiveAndStandby,
+  ArchiveOrStandbyChange,
+  ArchiveOrStandbyChangeOf,
+} from '../wire/archive-and-standby.ts'
 import { WireError } from '../wire/protobuf.ts'
 import type { RecordedChange, RecordedLease, RevisionRecord } from '../wire/revision-record.ts'
 import { keyString } from '../wire/transaction.ts'
@@ -47,7 +51,7 @@ interface ReplayDeps {
 }
 
 /**
- * Applies MIRRORING entries: changes that were decided elsewhere, with their original revisions. They come from
+ * Applies ArchiveOrStandby entries: changes that were decided elsewhere, with their original revisions. They come from
  * another cluster or from files, so each entry is fully validated before it changes anything. A store whose history
  * broke the invariants could not be loaded again.
  */
@@ -59,7 +63,7 @@ export class Replay {
   }
 
   /** Applies the change in the entry at `index`. Returns a refusal if it cannot be applied. */
-  *apply(change: MirroringChange, index: number): LongWork<ErrorDetail | undefined> {
+  *apply(change: ArchiveOrStandbyChange, index: number): LongWork<ErrorDetail | undefined> {
     switch (change.type) {
       case 'setArchive':
         return this.#setArchive(change)
@@ -83,7 +87,7 @@ export class Replay {
     }
   }
 
-  *#copyQuotas({ quotas }: MirroringChangeOf<'quotas'>): LongWork<ErrorDetail | undefined> {
+  *#copyQuotas({ quotas }: ArchiveOrStandbyChangeOf<'quotas'>): LongWork<ErrorDetail | undefined> {
     const { store, keys } = this.#deps
     if (store.archiveAndStandby.following === undefined) return notFollowing()
     const next = applyCopiedQuotas(store.accessControl, quotas)
@@ -93,7 +97,7 @@ export class Replay {
     return undefined
   }
 
-  #setArchive({ archive }: MirroringChangeOf<'setArchive'>): ErrorDetail | undefined {
+  #setArchive({ archive }: ArchiveOrStandbyChangeOf<'setArchive'>): ErrorDetail | undefined {
     // Settings that were derived from older ones must not bring back a retired key, or plaintext.
     const current = this.#deps.store.archiveAndStandby.archive
     if (archive && current) {
@@ -181,7 +185,7 @@ export class Replay {
       : invalid(`the last part of revision ${unfinished.revision} is missing`)
   }
 
-  #follow(change: MirroringChangeOf<'follow'>): ErrorDetail | undefined {
+  #follow(change: ArchiveOrStandbyChangeOf<'follow'>): ErrorDetail | undefined {
     const { source, sourceId, sourceIdentity, sourceAncestors, prefix, mayRecopy } = change
     const { revision, archiveAndStandby } = this.#deps.store
     const { following } = archiveAndStandby
@@ -200,14 +204,14 @@ export class Replay {
     return undefined
   }
 
-  #stop({ source, reason }: MirroringChangeOf<'stop'>): ErrorDetail | undefined {
+  #stop({ source, reason }: ArchiveOrStandbyChangeOf<'stop'>): ErrorDetail | undefined {
     const { following } = this.#deps.store.archiveAndStandby
     if (following?.source !== source) return invalid(`this cluster does not follow ${source}`)
     this.#set({ following: { ...following, stopped: reason, mayRecopy: false } })
     return undefined
   }
 
-  #identify({ identity, clockRevision }: MirroringChangeOf<'identify'>): undefined {
+  #identify({ identity, clockRevision }: ArchiveOrStandbyChangeOf<'identify'>): undefined {
     const { store, keys, leases } = this.#deps
     if (keys.lineage.identity !== undefined) return
     // The only revision gap that an archive can cross is that of a promotion.
@@ -223,7 +227,7 @@ export class Replay {
    * change with the highest revision wins. Each must therefore be newer than every stored change of its key,
    * including tombstones.
    */
-  #copy(copy: MirroringChangeOf<'copy'>, index: number): ErrorDetail | undefined {
+  #copy(copy: ArchiveOrStandbyChangeOf<'copy'>, index: number): ErrorDetail | undefined {
     const { store, keys, leases, compaction } = this.#deps
     const { following } = store.archiveAndStandby
     if (following === undefined) return notFollowing()
@@ -257,7 +261,10 @@ export class Replay {
     return undefined
   }
 
-  #promote({ firstRevision: requested, force }: MirroringChangeOf<'promote'>): ErrorDetail | undefined {
+  #promote({
+    firstRevision: requested,
+    force,
+  }: ArchiveOrStandbyChangeOf<'promote'>): ErrorDetail | undefined {
     const { store, keys } = this.#deps
     const { following } = store.archiveAndStandby
     if (following === undefined) return notFollowing()

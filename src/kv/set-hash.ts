@@ -73,7 +73,7 @@ export const ElementKind = {
   Store: 4,
   Lease: 5,
   Lineage: 6,
-  Mirroring: 7,
+  ArchiveAndStandby: 7,
 } as const
 
 const LOW_SEED = 0x9e37_79b9

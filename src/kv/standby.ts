@@ -1,5 +1,5 @@
 import { type ErrorDetail, refusal, refusalFor } from '../wire/error-detail.ts'
-import type { ArchiveAndStandby } from '../wire/mirroring.ts'
+import type { ArchiveAndStandby } from '../wire/archive-and-standby.ts'
 import { isTokenLease } from '../wire/token.ts'
 import type { Operation, Step } from '../wire/types.ts'
 import type { HeldLease } from './types.ts'

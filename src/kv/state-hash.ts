@@ -7,7 +7,7 @@ import type { Lineage } from './history/lineage.ts'
 import type { AccessControl } from './access/access-control.ts'
 import { decodeSession } from './sessions.ts'
 import { ElementKind, SetHash } from './set-hash.ts'
-import { mirroringState } from '../wire/mirroring.ts'
+import { archiveAndStandbyState } from '../wire/archive-and-standby.ts'
 
 /** The state that replicas share, apart from their keys, sessions and leases. */
 export type StorePosition = Pick<
@@ -32,8 +32,9 @@ export function combinedHash(parts: PartHashes, position: StorePosition): string
   )
   // Older nodes do not know about lineages, and their hashes match as long as there is none.
   if (lineage.checksum !== 0) store.add(ElementKind.Lineage, lineage.checksum, 0, 0, 0, 0)
-  const mirroring = mirroringState.encode(position.archiveAndStandby)
-  if (mirroring.length > 0) store.add(ElementKind.Mirroring, crc32(mirroring), 0, 0, 0, 0)
+  const archiveAndStandby = archiveAndStandbyState.encode(position.archiveAndStandby)
+  if (archiveAndStandby.length > 0)
+    store.add(ElementKind.ArchiveAndStandby, crc32(archiveAndStandby), 0, 0, 0, 0)
   const sum = BigInt.asUintN(64, parts.keysHash + parts.sessionsHash + parts.leasesHash + store.value)
   return sum.toString(16).padStart(16, '0')
 }

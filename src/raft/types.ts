@@ -17,7 +17,7 @@ export const EntryKind = {
   FeatureLevel: 5,
   Expiry: 6,
   Recovery: 7,
-  Mirroring: 8,
+  ArchiveOrStandby: 8,
 } as const
 export type EntryKind = (typeof EntryKind)[keyof typeof EntryKind]
 

@@ -52,7 +52,7 @@ export class ReplicaEvents {
   /** The configurations in the log have changed. */
   readonly reconfigured = new Topic<(configurations: NonNullable<Output['configurations']>) => void>(this)
   /**
-   * `machine.archiveAndStandby` may have changed: a Mirroring entry was applied (fires after `applied`) or a snapshot was
+   * `machine.archiveAndStandby` may have changed: an ArchiveOrStandby entry was applied (fires after `applied`) or a snapshot was
    * installed.
    */
   readonly archiveAndStandby = new Topic<() => void>(this)

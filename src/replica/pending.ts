@@ -4,7 +4,7 @@ import type { EntryKind, LogIndex, Proposal } from '../raft/types.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { Holding } from '../wire/fast-writes.ts'
 import type { ReadResponse, ReadRequest } from '../wire/reads.ts'
-import type { Identity } from '../kv/access/identity.ts'
+import type { CallerIdentity } from '../kv/access/identity.ts'
 
 /**
  * The replica's view of a request. Exactly one of `succeed` and `fail` is called, exactly once. It is not a promise,
@@ -12,7 +12,7 @@ import type { Identity } from '../kv/access/identity.ts'
  */
 export interface Pending<Result> {
   /** Undefined if the request has no user, or the cluster has no users. */
-  readonly user?: Identity
+  readonly user?: CallerIdentity
   /** The connection it arrived on. The replica shares its time and queues fairly between connections. */
   readonly connection?: number | string | undefined
   /** The client's address, for the audit log. */

@@ -4,7 +4,7 @@ import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { Callers } from './callers.ts'
 import type { Account } from './rate-limits/account.ts'
 import type { RateLimiter } from './rate-limits/limiter.ts'
-import type { Identity } from '../kv/access/identity.ts'
+import type { CallerIdentity } from '../kv/access/identity.ts'
 
 /**
  * What a call is for. Equivalent calls have the same class in every API.
@@ -18,7 +18,7 @@ export type CallClass = 'probe' | 'control' | 'read' | 'write' | 'bulk'
 
 /** The outcome of admission. */
 export interface Ticket {
-  readonly user: Identity
+  readonly user: CallerIdentity
   /** The account to charge the response to, if a limit applies. */
   readonly account?: Account | undefined
   /** Set if the call must not run. It resolves late for a client that retries immediately, which slows it down. */
@@ -61,7 +61,7 @@ export class Admission {
   #limit(
     caller: Caller,
     callClass: CallClass,
-    user: Identity,
+    user: CallerIdentity,
     bytes: number,
     keepWaiting: (() => boolean) | undefined,
   ): Ticket | Promise<Ticket> {

@@ -5,7 +5,7 @@ import {
   THROTTLED_LOGIN,
   INVALID_LOGIN,
   INVALID_TOKEN,
-  type Identity,
+  type CallerIdentity,
   bindingsOf,
   nameOf,
 } from '../kv/access/identity.ts'
@@ -36,7 +36,7 @@ interface CachedResult {
   readonly name: string
   readonly stored: Uint8Array
   /** The authenticated user: `name`, or INVALID_LOGIN. */
-  readonly user: Identity
+  readonly user: CallerIdentity
   /** In milliseconds since the Unix epoch. */
   readonly expiresAtMs: number
   /** If set, the result stays valid past `expiresAtMs` for as long as this lease exists. */
@@ -60,7 +60,7 @@ export class Callers {
   /** Keyed by the hash of the authorization header. */
   readonly #cache = new Map<string, CachedResult>()
   /** Checks in progress, keyed by the same hash. Many clients may reconnect at the same time with the same password. */
-  readonly #checks = new Map<string, Promise<Identity>>()
+  readonly #checks = new Map<string, Promise<CallerIdentity>>()
   /** Requests on a stream arrive in batches that share the same header. */
   #last = { header: '', hash: hashOf('') }
   #running = 0
@@ -80,13 +80,13 @@ export class Callers {
    * Returns the caller's identity, or a promise of it while the password is being checked. Returns undefined if the request
    * has no credentials or the cluster has no users. Records the user in the caller's account.
    */
-  userOf(caller: Caller): Identity | Promise<Identity> {
+  userOf(caller: Caller): CallerIdentity | Promise<CallerIdentity> {
     const { accessControl } = this.#source
     if (accessControl.table.users.length === 0) return undefined
     const user = this.#authenticate(caller, accessControl)
     const { account } = caller
     if (account === undefined || user === account.user) return user
-    const record = (name: Identity): Identity => {
+    const record = (name: CallerIdentity): CallerIdentity => {
       if (accessControl.knows(name)) account.user = nameOf(name)!
       return name
     }
@@ -96,7 +96,7 @@ export class Callers {
   #authenticate(
     { authorization, peerName, isNode }: Caller,
     accessControl: AccessControl,
-  ): Identity | Promise<Identity> {
+  ): CallerIdentity | Promise<CallerIdentity> {
     if (isNode) return ROOT
     // A certificate's name must not pass for an external identity.
     if (authorization === undefined) return peerName && bindingsOf(peerName) ? INVALID_LOGIN : peerName
@@ -123,12 +123,12 @@ export class Callers {
    * Returns the name if the password matches. The name may contain a colon, which Basic authentication cannot
    * represent.
    */
-  userWith(credentials: Credentials): Identity | Promise<Identity> {
+  userWith(credentials: Credentials): CallerIdentity | Promise<CallerIdentity> {
     const hash = hashOf(JSON.stringify([credentials.name, credentials.password]))
     return this.#cachedUser(hash) ?? this.#userWith(hash, credentials)
   }
 
-  #userWith(hash: string, credentials: Credentials): Identity | Promise<Identity> {
+  #userWith(hash: string, credentials: Credentials): CallerIdentity | Promise<CallerIdentity> {
     const stored = this.#source.accessControl.user(credentials.name)?.password
     if (stored === undefined || stored.length === 0) return INVALID_LOGIN
     const name = `${hash} ${Buffer.from(stored).toString('base64')}`
@@ -186,7 +186,7 @@ export class Callers {
     return this.#source.machine?.leases.find(id) !== undefined
   }
 
-  async #check(hash: string, { name, password }: Credentials, stored: Uint8Array): Promise<Identity> {
+  async #check(hash: string, { name, password }: Credentials, stored: Uint8Array): Promise<CallerIdentity> {
     const user = (await this.#withHashSlot(() => verifyPassword(password, stored))) ? name : INVALID_LOGIN
     this.#addToCache(hash, { name, user, stored, expiresAtMs: Infinity })
     return user
@@ -213,7 +213,7 @@ export class Callers {
   }
 
   /** Returns the cached user for this hash, or undefined if there is none or the password has changed since. */
-  #cachedUser(hash: string): Identity {
+  #cachedUser(hash: string): CallerIdentity {
     const cached = this.#cache.get(hash)
     if (cached === undefined || !this.#isPasswordUnchanged(cached)) return undefined
     const { user, expiresAtMs, lease } = cached

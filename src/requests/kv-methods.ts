@@ -2,7 +2,7 @@ import { isOwnPassword } from '../kv/access/permissions.ts'
 import type { Codec } from '../wire/codec.ts'
 import { refusal, refusalFor } from '../wire/error-detail.ts'
 import { encodedRead, futureRevision, type ReadResponse, type ReadRequest } from '../wire/reads.ts'
-import { rightsTable } from '../wire/access-control.ts'
+import { accessTable } from '../wire/access-control.ts'
 import { isLimitAction } from '../wire/limits.ts'
 import { kvMethods } from '../wire/services.ts'
 import type { Command, CommandResult, KeyEntry, Operation, SessionChange } from '../wire/types.ts'
@@ -153,8 +153,8 @@ export const KV_METHODS = withPaths({
   Rights: read(
     { encode: () => Buffer.alloc(0), decode: () => ({ ...LATEST, rights: true }) },
     {
-      encode: ({ rest }) => rightsTable.encode(rest!.rights!),
-      decode: (bytes) => ({ ...NO_ENTRIES, rest: { ...NO_REST, rights: rightsTable.decode(bytes) } }),
+      encode: ({ rest }) => accessTable.encode(rest!.rights!),
+      decode: (bytes) => ({ ...NO_ENTRIES, rest: { ...NO_REST, rights: accessTable.decode(bytes) } }),
     },
   ),
   OpenSession: sessionChange('open', sessions.openSessionRequest, sessions.openSessionResponse),

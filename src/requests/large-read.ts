@@ -3,7 +3,7 @@ import type { LocalRead } from '../replica/pending.ts'
 import { tooBusy } from '../replica/refusals.ts'
 import type { BudgetUser, ResponseBudget } from '../rpc/response-budget.ts'
 import { type ReadResponse, readResultSize } from '../wire/reads.ts'
-import type { Pacing, ReadAdmission, Request } from './request.ts'
+import type { Pacing, BudgetSlot, Request } from './request.ts'
 
 /** The size of a full page with the default limits. */
 const PAGE_BYTES = 4 * 1024 * 1024
@@ -20,7 +20,7 @@ export interface LargeReadDeps {
  * node's budget until the client has consumed it. A read that must wait discards its result and runs again when
  * admitted, so that waiting uses no memory.
  */
-export class LargeRead implements BudgetUser, ReadAdmission {
+export class LargeRead implements BudgetUser, BudgetSlot {
   readonly connection: unknown
   /** Keeps one client's pages below the backlog at which its small reads would be refused. */
   readonly maxPerConnection = 3

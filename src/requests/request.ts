@@ -12,7 +12,7 @@ import type { Callers } from './callers.ts'
 import type { MethodName } from './request-meter.ts'
 import type { CallClass } from './admission.ts'
 import type { ClientRequest } from '../wire/frames.ts'
-import type { Identity } from '../kv/access/identity.ts'
+import type { CallerIdentity } from '../kv/access/identity.ts'
 
 /** Declared with methods rather than properties, so that any Method is assignable to `Method<unknown, unknown>`. */
 export interface MethodCodec<Message> {
@@ -63,7 +63,7 @@ export interface Responder<Result> {
    * this node does not.
    */
   readonly call?: { readonly request: Uint8Array; respond(response: Uint8Array): void }
-  /** Set if large reads must wait in the router for the node's response budget. The etcd API does its own admission. */
+  /** Set if large reads must wait in the router for the node's response budget. The etcd API does that itself. */
   readonly pacing?: Pacing<Result>
   succeeded(result: Result, request: Request<unknown, Result>): void
   failed(error: ErrorDetail, id: number): void
@@ -83,7 +83,7 @@ export interface Pacing<Result> {
 }
 
 /** A read's slot in the response budget. */
-export interface ReadAdmission {
+export interface BudgetSlot {
   /** False if the result must be discarded. The request then either runs again when admitted, or fails. */
   isReady(result: ReadResponse): boolean
   respond(result: ReadResponse): void
@@ -121,7 +121,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   readonly bytes: Uint8Array | undefined
   readonly #completion: Completion
 
-  user: Identity
+  user: CallerIdentity
   /** The applied index at the time the user was authenticated. */
   authenticatedAt = 0
   attempts = 0
@@ -137,7 +137,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   confirmedAt = 0
   index = 0
   span: Span | undefined
-  admission: ReadAdmission | undefined
+  budgetSlot: BudgetSlot | undefined
   /** Undefined if it failed, or if the leader's response was passed on without decoding. */
   result: Result | undefined
 

@@ -9,7 +9,7 @@ import type { Callers } from './callers.ts'
 import { Forwarder, type ForwarderDeps } from './forwarder.ts'
 import { LargeRead, type LargeReadDeps } from './large-read.ts'
 import { type Completion, type Method, Request, type Responder, type RequestListener } from './request.ts'
-import type { Identity } from '../kv/access/identity.ts'
+import type { CallerIdentity } from '../kv/access/identity.ts'
 import { type ErrorHandler, rethrow } from '../error-handler.ts'
 
 /** The delay before a request checks for a leader again, in milliseconds. */
@@ -43,7 +43,7 @@ export class Router implements Completion {
     this.#deps = deps
     this.#node = { store: deps.replica.store, callers: deps.callers }
     this.#forwarder = new Forwarder(deps, (request) => {
-      request.admission?.release()
+      request.budgetSlot?.release()
       deps.observer.finished(request)
     })
     const { budget, clock } = deps
@@ -69,7 +69,7 @@ export class Router implements Completion {
     const read = request as Request<ReadRequest, ReadResponse>
     const { pacing } = read.responder
     if (pacing !== undefined && this.#largeReads !== undefined)
-      read.admission ??= new LargeRead(this.#largeReads, read, pacing)
+      read.budgetSlot ??= new LargeRead(this.#largeReads, read, pacing)
   }
 
   #attempt(request: Request): void {
@@ -88,7 +88,7 @@ export class Router implements Completion {
     }
   }
 
-  #route(request: Request, user: Identity): Promise<void> | void {
+  #route(request: Request, user: CallerIdentity): Promise<void> | void {
     const { observer, replica } = this.#deps
     request.user = user
     request.leader = undefined
@@ -110,14 +110,14 @@ export class Router implements Completion {
 
   succeeded<Result>(request: Request<unknown, Result>, result: Result): void {
     if (request.method.name === 'Get' && this.#deps.budget?.isTight === true) this.#pace(request)
-    const { method, responder, admission } = request
+    const { method, responder, budgetSlot } = request
     if (method.kind === 'read' && this.#hasUserChanged(request)) return this.#attempt(request)
     const error = responder.stream === undefined ? method.errorOf?.(result, request.body) : undefined
     if (error !== undefined) return this.#finish(request, error)
-    if (admission?.isReady(result as ReadResponse) === false) return
+    if (budgetSlot?.isReady(result as ReadResponse) === false) return
     this.observer.finished(request)
-    if (admission === undefined) responder.succeeded(result, request)
-    else admission.respond(result as ReadResponse)
+    if (budgetSlot === undefined) responder.succeeded(result, request)
+    else budgetSlot.respond(result as ReadResponse)
   }
 
   failed(request: Request, error: ErrorDetail): void {
@@ -139,9 +139,9 @@ export class Router implements Completion {
     onError(error)
     if (request.isAborted) return
     request.isAborted = true
-    const { admission, id, responder } = request
+    const { budgetSlot, id, responder } = request
     try {
-      admission?.release()
+      budgetSlot?.release()
       if (responder.aborted === undefined) responder.failed(INTERNAL_ERROR, id)
       else responder.aborted()
     } catch (another) {
@@ -150,7 +150,7 @@ export class Router implements Completion {
   }
 
   #finish(request: Request, error: ErrorDetail): void {
-    request.admission?.release()
+    request.budgetSlot?.release()
     this.observer.finished(request, error)
     request.responder.failed(error, request.id)
   }

@@ -45,7 +45,7 @@ interface Account {
 export class ResponseBudget {
   /** The most that one response can hold without endangering the node, in bytes. Infinity if memory is plentiful. */
   readonly maxResponseBytes: number
-  /** A response up to this size needs no admission to the budget, and is sent in one write. */
+  /** A response up to this size needs no slot in the budget, and is sent in one write. */
   readonly smallBytes: number
   /** The minimum memory needed to produce a large response: one page being read and one being sent. */
   readonly workingBytes: number

@@ -14,7 +14,7 @@ import {
   UnavailableError,
 } from '../errors.ts'
 import type { Standing } from '../replica/replica.ts'
-import { type ClusterToJoin, clusterToJoin, type Identity } from '../storage/identity.ts'
+import { type ClusterToJoin, clusterToJoin, type DirectoryIdentity } from '../storage/identity.ts'
 import { memberChange, type MemberChangeRequest, type MembersResponse } from '../wire/members.ts'
 
 /** The timeout of a request, in election timeouts. A membership change may have to wait for an earlier one. */
@@ -87,7 +87,7 @@ export class Joiner {
    * @throws NotReadyError if a node with only `--join` cannot reach the cluster in time
    * @throws ConfigurationError if, for such a node, the address does not belong to a cluster
    */
-  readonly findCluster = async (unused?: Identity): Promise<ClusterToJoin | undefined> => {
+  readonly findCluster = async (unused?: DirectoryIdentity): Promise<ClusterToJoin | undefined> => {
     const { bootstrap, isFounder } = this.#config
     const deadline = this.#deps.clock.now() + DISCOVERY_TIMEOUT_MS
     // A founder's directory was created while founding was allowed, and may finish the job.

@@ -12,10 +12,10 @@ import { MAX_REQUEST_BYTES } from '../wire/message-size.ts'
 import {
   type StandbyState,
   type FollowSettings,
-  type MirroringChange,
-  mirroringChange,
-  type MirroringChangeOf,
-} from '../wire/mirroring.ts'
+  type ArchiveOrStandbyChange,
+  archiveOrStandbyChange,
+  type ArchiveOrStandbyChangeOf,
+} from '../wire/archive-and-standby.ts'
 import {
   EMPTY_RECORD,
   type RecordedLease,
@@ -171,7 +171,7 @@ export class Puller {
   /** Copies the source's keys as of a revision. Only differences are written, so a retry is cheaper. */
   async #copy(revision: number): Promise<void> {
     const { replica, source, logger } = this.#deps
-    const proposeChunk = (fields: Partial<MirroringChangeOf<'copy'>>): Promise<void> =>
+    const proposeChunk = (fields: Partial<ArchiveOrStandbyChangeOf<'copy'>>): Promise<void> =>
       this.#propose({
         type: 'copy',
         revision,
@@ -218,8 +218,8 @@ export class Puller {
       })
   }
 
-  async #propose(change: MirroringChange): Promise<void> {
-    const result = await this.#deps.replica.store.mirror(change)
+  async #propose(change: ArchiveOrStandbyChange): Promise<void> {
+    const result = await this.#deps.replica.store.changeArchiveOrStandby(change)
     if ('code' in result) {
       if (change.type === 'replay' && result.code === 'INVALID_ARGUMENT')
         throw new DivergedError(`has a change that does not fit (${result.message})`)
@@ -239,7 +239,8 @@ export function settingsFor(
 }
 
 function differ(one: FollowSettings, other: FollowSettings): boolean {
-  const encode = (settings: FollowSettings): Buffer => mirroringChange.encode({ ...settings, type: 'follow' })
+  const encode = (settings: FollowSettings): Buffer =>
+    archiveOrStandbyChange.encode({ ...settings, type: 'follow' })
   return !encode(one).equals(encode(other))
 }
 

@@ -59,7 +59,7 @@ export class QuotaCopier {
     const next = withCopiedQuotas(accessControl.limits, quotas)
     if (!('code' in next) && Buffer.compare(limits.encode(next), limits.encode(accessControl.limits)) === 0)
       return
-    const result = await replica.store.mirror({ type: 'quotas', quotas })
+    const result = await replica.store.changeArchiveOrStandby({ type: 'quotas', quotas })
     if ('code' in result) throw toError(result, { write: false })
   }
 }

@@ -7,7 +7,7 @@ import type { Replica } from '../replica/replica.ts'
 import { whileLeader } from '../replica/while-leader.ts'
 import { type ErrorDetail, invalid, refusal } from '../wire/error-detail.ts'
 import type { FollowRequest, FollowResponse, FollowStatus } from '../wire/follow.ts'
-import type { StandbyState } from '../wire/mirroring.ts'
+import type { StandbyState } from '../wire/archive-and-standby.ts'
 import { Puller, settingsFor } from './puller.ts'
 import type { Head, Source } from './source.ts'
 import {
@@ -128,7 +128,13 @@ export class Standby {
     }
     // If a source was already set, its ids change only once the puller has verified the new one.
     const known = replica.machine.archiveAndStandby.following ?? settingsFor(head, replica.machine)
-    const result = await replica.store.mirror({ ...known, type: 'follow', source, prefix, mayRecopy: recopy })
+    const result = await replica.store.changeArchiveOrStandby({
+      ...known,
+      type: 'follow',
+      source,
+      prefix,
+      mayRecopy: recopy,
+    })
     if ('code' in result) return result
     logger.info({ source }, 'following a source; this cluster is read-only')
     // The setting is unchanged, but the operator expects a retry.
@@ -174,7 +180,7 @@ export class Standby {
   async #promote({ force }: FollowRequest): Promise<FollowResponse | ErrorDetail> {
     const { replica, clock, logger } = this.#deps
     const reached = Math.max(replica.machine.revision, this.#pullState?.sourceRevision ?? 0)
-    const result = await replica.store.mirror({
+    const result = await replica.store.changeArchiveOrStandby({
       type: 'promote',
       firstRevision: revisionAfter(reached, revisionOfNow(timeOfDay(clock))),
       force,
@@ -228,7 +234,8 @@ export class Standby {
   /** If the entry is refused or lost, the next iteration retries. */
   async #recordStop({ source }: StandbyState, reason: string): Promise<void> {
     const { machine, store } = this.#deps.replica
-    if (machine.featureLevel >= Level.Identity) await store.mirror({ type: 'stop', source, reason })
+    if (machine.featureLevel >= Level.Identity)
+      await store.changeArchiveOrStandby({ type: 'stop', source, reason })
   }
 
   async #pull(state: PullState, following: StandbyState): Promise<void> {

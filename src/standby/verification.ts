@@ -2,7 +2,7 @@ import { CompactedError, InvalidArgumentError, UnavailableError } from '../error
 import { int63Of } from '../api/etcd/node.ts'
 import type { StateMachine } from '../kv/types.ts'
 import { isSame, kinshipOf, withAncestors } from '../wire/kinship.ts'
-import type { StandbyState } from '../wire/mirroring.ts'
+import type { StandbyState } from '../wire/archive-and-standby.ts'
 import { NO_BYTES } from '../wire/protobuf.ts'
 import { keyAfter } from '../wire/range.ts'
 import type { ClusterIds, KeyEntry } from '../wire/types.ts'

@@ -13,7 +13,7 @@ import {
   readIdentity,
   writeIdentity,
   type ClusterToJoin,
-  type Identity,
+  type DirectoryIdentity,
   type ExpectedIdentity,
 } from './identity.ts'
 import { LevelLogStore } from './log/level-log-store.ts'
@@ -40,7 +40,7 @@ export const LOG_OPTIONS = { writeBufferSize: 8 * 1024 * 1024, cacheSize: 8 * 10
  *
  * @param unused the identity from an earlier start, if there is one
  */
-export type FindCluster = (unused?: Identity) => Promise<ClusterToJoin | undefined>
+export type FindCluster = (unused?: DirectoryIdentity) => Promise<ClusterToJoin | undefined>
 
 export interface DataDirectoryOptions extends ExpectedIdentity {
   readonly clock: Clock
@@ -59,7 +59,7 @@ export interface DataDirectoryOptions extends ExpectedIdentity {
 /** A node's data directory, open and locked against other processes. */
 export interface DataDirectory {
   readonly path: string
-  readonly identity: Identity
+  readonly identity: DirectoryIdentity
   /** True if this start created the directory. */
   readonly firstStart: boolean
   /** True if all of the state's files were verified, so that its values should be too. */

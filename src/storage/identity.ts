@@ -20,7 +20,7 @@ export const FORMAT_VERSION = 3
 export const DIRECTORY_WITH_PACKS = 2
 
 /** Identifies the node that owns a data directory. Written once, as the last step of the first start. */
-export interface Identity {
+export interface DirectoryIdentity {
   readonly formatVersion: number
   readonly clusterName: string
   /** 16 bytes; see `clusterIdOf`. */
@@ -40,7 +40,7 @@ export interface Identity {
 }
 
 /** The cluster that a new node will join, as described by one of its members. */
-export interface ClusterToJoin extends Pick<Identity, 'clusterName' | 'clusterId'> {
+export interface ClusterToJoin extends Pick<DirectoryIdentity, 'clusterName' | 'clusterId'> {
   readonly configuration: Configuration
 }
 
@@ -91,7 +91,7 @@ export function newIdentity(
   { nodeId, clusterName, members }: ExpectedIdentity,
   incarnation: number,
   toJoin?: ClusterToJoin,
-): Identity {
+): DirectoryIdentity {
   const founded = { clusterName, clusterId: clusterIdOf(clusterName, members) }
   const ids = toJoin === undefined ? members : membersOf(toJoin.configuration)
   return Object.freeze({
@@ -111,10 +111,10 @@ export function newIdentity(
  * that the old members and the new cluster reject each other.
  */
 export function singleNodeIdentity(
-  { formatVersion, clusterName, nodeId }: Identity,
+  { formatVersion, clusterName, nodeId }: DirectoryIdentity,
   clusterId: Uint8Array,
   incarnation: number,
-): Identity {
+): DirectoryIdentity {
   return Object.freeze({
     formatVersion,
     clusterName,
@@ -128,11 +128,11 @@ export function singleNodeIdentity(
 }
 
 /** Writes the identity durably. */
-export async function writeIdentity(disk: Disk, identity: Identity): Promise<void> {
+export async function writeIdentity(disk: Disk, identity: DirectoryIdentity): Promise<void> {
   await disk.replaceFile(IDENTITY_FILE, encodeChecked(serializeIdentity(identity)))
 }
 
-function serializeIdentity({ clusterId, joined, alone, ...rest }: Identity): object {
+function serializeIdentity({ clusterId, joined, alone, ...rest }: DirectoryIdentity): object {
   return {
     ...rest,
     clusterId: Buffer.from(clusterId).toString('hex'),
@@ -147,7 +147,7 @@ export async function writeUnfinished(disk: Disk): Promise<void> {
 }
 
 /** Marks a directory as being turned into a new cluster. No node will start on it until its new identity is written. */
-export async function writeFormerIdentity(disk: Disk, former: Identity): Promise<void> {
+export async function writeFormerIdentity(disk: Disk, former: DirectoryIdentity): Promise<void> {
   const content = { formatVersion: FORMAT_VERSION, former: serializeIdentity(former) }
   await disk.replaceFile(IDENTITY_FILE, encodeChecked(content))
 }
@@ -164,7 +164,7 @@ export async function readIdentity(
   disk: Disk,
   expected: ExpectedIdentity,
   format = FORMAT_VERSION,
-): Promise<Identity | undefined> {
+): Promise<DirectoryIdentity | undefined> {
   const bytes = await disk.readFile(IDENTITY_FILE)
   if (bytes === undefined) return undefined
   const identity = decodeIdentity(disk, bytes, { former: false, format })
@@ -178,7 +178,7 @@ export async function readIdentity(
  *
  * @param options.former true to read the former identity if the directory is being turned into a new cluster
  */
-export async function inspectIdentity(disk: Disk, options = { former: false }): Promise<Identity> {
+export async function inspectIdentity(disk: Disk, options = { former: false }): Promise<DirectoryIdentity> {
   const bytes = await disk.readFile(IDENTITY_FILE)
   if (bytes === undefined) throw damaged(`The identity in ${disk.path} is missing`)
   return decodeIdentity(disk, bytes, options)
@@ -199,7 +199,7 @@ function decodeIdentity(
   disk: Disk,
   bytes: Uint8Array,
   { former, format = FORMAT_VERSION }: { readonly former: boolean; readonly format?: number },
-): Identity {
+): DirectoryIdentity {
   const value = decodeChecked(bytes)
   const formatVersion = formatVersionOf(value)
   if (formatVersion !== undefined && formatVersion !== format)
@@ -231,7 +231,7 @@ function formatMismatchMessage(path: string, found: number): string {
   return `${path} has format version ${found}; this version of Balsa reads version ${FORMAT_VERSION}. ${advice}.`
 }
 
-function assertExpected(path: string, found: Identity, expected: ExpectedIdentity): void {
+function assertExpected(path: string, found: DirectoryIdentity, expected: ExpectedIdentity): void {
   if (found.nodeId !== expected.nodeId) {
     throw new WrongDirectoryError(
       `${path} belongs to node ${found.nodeId}, not to ${expected.nodeId}. ` +
@@ -249,7 +249,7 @@ function assertExpected(path: string, found: Identity, expected: ExpectedIdentit
   }
 }
 
-function parseIdentity(value: unknown): Identity | undefined {
+function parseIdentity(value: unknown): DirectoryIdentity | undefined {
   if (!isObject(value)) return undefined
   const { formatVersion, clusterName, clusterId, members, joined, alone, nodeId, incarnation } = value
   if (typeof formatVersion !== 'number' || typeof incarnation !== 'number') return undefined

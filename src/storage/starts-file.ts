@@ -42,7 +42,7 @@ export interface StartStore {
   /** The highest configuration index at which a peer accepted this directory while it was empty. Undefined if 0. */
   readonly admittedAt: number | undefined
   /** Raises `admittedAt`. Resolves once durable, and rejects like `remember`. */
-  rememberAdmission(index: number): Promise<void>
+  rememberAcceptance(index: number): Promise<void>
 }
 
 interface Content {
@@ -109,7 +109,7 @@ export class StartsFile implements StartStore {
     return this.#content.admittedAt
   }
 
-  async rememberAdmission(index: number): Promise<void> {
+  async rememberAcceptance(index: number): Promise<void> {
     if (index > (this.admittedAt ?? 0)) await this.#write((content) => ({ ...content, admittedAt: index }))
   }
 

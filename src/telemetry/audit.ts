@@ -8,9 +8,9 @@ import { decodeCommand, decodeSessionChange, readAddress } from '../wire/command
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import { fastKeys, decodeRecovery } from '../wire/fast-writes.ts'
 import { decodeExpiry } from '../wire/expiry.ts'
-import type { RightsChange } from '../wire/access-control.ts'
+import type { AccessChange } from '../wire/access-control.ts'
 import { keyString } from '../wire/transaction.ts'
-import { mirroringChange } from '../wire/mirroring.ts'
+import { archiveOrStandbyChange } from '../wire/archive-and-standby.ts'
 import type { Replica } from '../replica/replica.ts'
 import { nameOf } from '../kv/access/identity.ts'
 
@@ -141,8 +141,8 @@ function changesOf(
       return expiring
         .filter(({ lease }) => machine.leases.find(BigInt(lease)) === undefined)
         .map((line) => (line.isLarge ? { ...line, isLarge: undefined, ...keyFields(keys, others) } : line))
-    case EntryKind.Mirroring:
-      return [{ operation: mirroringChange.decode(entry.data).type, ...keyFields(keys, others) }]
+    case EntryKind.ArchiveOrStandby:
+      return [{ operation: archiveOrStandbyChange.decode(entry.data).type, ...keyFields(keys, others) }]
     case EntryKind.Configuration: {
       const { voters, outgoing, learners, contacts } = machine.configuration!.configuration
       const addresses = Object.fromEntries([...contacts].map(([id, { peerAddress }]) => [id, peerAddress]))
@@ -172,7 +172,8 @@ function refusalOf({ kind, data }: LogEntry, { code, message }: ErrorDetail): Au
     const { user, type } = decodeSessionChange(data)
     return { user: userOf(user), operation: `${type}Session`, ...refusal }
   }
-  if (kind === EntryKind.Mirroring) return { operation: mirroringChange.decode(data).type, ...refusal }
+  if (kind === EntryKind.ArchiveOrStandby)
+    return { operation: archiveOrStandbyChange.decode(data).type, ...refusal }
   if (kind !== EntryKind.Command) return { operation: 'internal', ...refusal }
   const { user, operation } = decodeCommand(data)
   const keys = permissionsForWrite(operation, () => []).write.map(({ from }) => keyString(from))
@@ -194,7 +195,7 @@ function withoutPassword({
   rateLimit,
   force,
   issuer,
-}: RightsChange): Readonly<Record<string, unknown>> {
+}: AccessChange): Readonly<Record<string, unknown>> {
   const names = {
     action: truncate(action),
     user: truncate(user) || undefined,

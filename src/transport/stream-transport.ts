@@ -60,7 +60,7 @@ export interface TransportOptions {
  */
 const KEEPALIVES_PER_TIMEOUT = 10
 
-/** The minimum handshake timeout, in milliseconds. It includes admission, which writes to disk. */
+/** The minimum handshake timeout, in milliseconds. It includes the check of the peer, which writes to disk. */
 const MIN_HANDSHAKE_MS = 500
 
 /** Maintains one stream to every peer. In each pair of nodes, the one whose id sorts first dials. */

@@ -19,7 +19,7 @@ import { WatchQuota } from './quota.ts'
 import { NEXT_TURN, type Steps, Task } from './task.ts'
 import { Priority, type Scheduler } from '../scheduler.ts'
 import { partitionPoint } from '../binary-search.ts'
-import type { Identity } from '../kv/access/identity.ts'
+import type { CallerIdentity } from '../kv/access/identity.ts'
 import { type ErrorHandler, guarded } from '../error-handler.ts'
 import { StopError } from '../errors.ts'
 
@@ -58,7 +58,7 @@ export interface WatchesDeps {
 /** The output stream to a watcher. */
 export interface WatchSink<Message = Uint8Array> {
   /** The watching user, as identified by this node. See `Reply`. */
-  readonly user: Identity
+  readonly user: CallerIdentity
   /** The connection whose quota the watch counts against. */
   readonly connection?: unknown
   /** True if the client has too much unread data. Sending then pauses. */

@@ -47,8 +47,8 @@ export interface User {
   readonly roles: readonly string[]
 }
 
-/** All users, roles and limits of a cluster (message RightsTable of kv.proto). */
-export interface RightsTable {
+/** All users, roles and limits of a cluster (message AccessTable of kv.proto). */
+export interface AccessTable {
   /** Whether access control is on. If not, callers are not authenticated. */
   readonly enabled: boolean
   readonly users: readonly User[]
@@ -61,9 +61,9 @@ export interface RightsTable {
   readonly issuers?: readonly Issuer[] | undefined
 }
 
-/** A change to users, roles or limits (message RightsChange of kv.proto). */
-export interface RightsChange {
-  /** The kind of change, such as `addUser`: see RightsChange in kv.proto. */
+/** A change to users, roles or limits (message AccessChange of kv.proto). */
+export interface AccessChange {
+  /** The kind of change, such as `addUser`: see AccessChange in kv.proto. */
   readonly action: string
   readonly user: string
   readonly role: string
@@ -78,7 +78,7 @@ export interface RightsChange {
 }
 
 /** A change to a limit, in the form that the log and Cluster.SetLimit take. */
-export function toRightsChange(change: LimitChange): RightsChange {
+export function toAccessChange(change: LimitChange): AccessChange {
   return { user: '', role: '', password: new Uint8Array(), permission: null, ...change }
 }
 
@@ -101,8 +101,8 @@ const user = message<User>({ name: [1, string], password: [2, bytes], roles: [3,
 const role = message<Role>({ name: [1, string], permissions: [2, list(permission, 'permissions')] })
 
 /** The codec for all users and roles. */
-export const rightsTable: MessageType<RightsTable> = converted(
-  message<RightsTable & { readonly issuers: readonly Issuer[] }>({
+export const accessTable: MessageType<AccessTable> = converted(
+  message<AccessTable & { readonly issuers: readonly Issuer[] }>({
     enabled: [1, bool],
     users: [2, list(user, 'users')],
     roles: [3, list(role, 'roles')],
@@ -110,15 +110,15 @@ export const rightsTable: MessageType<RightsTable> = converted(
     limits: [5, optional(limits)],
     issuers: [6, list(issuer, 'issuers')],
   }),
-  (table: RightsTable) => ({ ...table, issuers: table.issuers ?? [] }),
-  ({ limits, issuers, ...table }): RightsTable => ({
+  (table: AccessTable) => ({ ...table, issuers: table.issuers ?? [] }),
+  ({ limits, issuers, ...table }): AccessTable => ({
     ...table,
     ...(limits && { limits }),
     ...(issuers.length > 0 && { issuers }),
   }),
 )
 
-export const RIGHTS_CHANGE: LeveledFields<RightsChange> = {
+export const ACCESS_CHANGE: LeveledFields<AccessChange> = {
   action: [1, string, First],
   user: [2, string, First],
   role: [3, string, First],
@@ -126,13 +126,13 @@ export const RIGHTS_CHANGE: LeveledFields<RightsChange> = {
   permission: [5, nullable(permission, 'permission'), First],
   quota: [6, optional(quota, 'quota'), Level.Limits],
   rateLimit: [7, optional(rateLimit, 'rate limit'), Level.Limits],
-  // Only the leader's admission reads this, so a node that skips it cannot diverge.
+  // Only the leader's `RequestGuard` reads this, so a node that skips it cannot diverge.
   force: [8, optional(bool), First],
   issuer: [9, optional(issuer, 'issuer'), Level.Issuers],
 }
 
 /** The codec for a change. */
-export const rightsChange: MessageType<RightsChange> = leveled<RightsChange>(RIGHTS_CHANGE)
+export const accessChange: MessageType<AccessChange> = leveled<AccessChange>(ACCESS_CHANGE)
 
 /** The scrypt parameters (RFC 7914): 16 MiB and about 50 ms per password. They are stored with the hash. */
 const COST = 14

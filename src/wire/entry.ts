@@ -226,7 +226,7 @@ function assertFollows(previous: LogEntry | undefined, index: number, term: numb
 }
 
 function assertKnownKind(index: number, kind: number): asserts kind is EntryKind {
-  if (kind > EntryKind.Mirroring) {
+  if (kind > EntryKind.ArchiveOrStandby) {
     throw new UnknownKindError(
       `entry ${index} has unknown kind ${kind}: ` +
         'it was written by a newer version of Balsa, which is needed to read it',

@@ -30,7 +30,7 @@ export const Level = Object.freeze({
    * Transactions with etcd's rules. From this level on, a transaction is refused only for what it would do, not for
    * the branch that is not taken, and a lease may have 300,000 keys instead of 20,000. Users and roles may have
    * nearly any name, and the tokens of etcd clients stay valid while in use. A transaction may put keys with a time
-   * to live, and compare with `missingOrNotEqual`. Also adds entries of kind MIRRORING, for archives and standby
+   * to live, and compare with `missingOrNotEqual`. Also adds entries of kind ArchiveOrStandby, for archives and standby
    * clusters.
    */
   EtcdRules: 6,

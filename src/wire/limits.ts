@@ -63,7 +63,7 @@ const LIMIT_ACTIONS: ReadonlySet<string> = new Set<LimitChange['action']>([
   'removeRateLimit',
 ])
 
-/** True if this action of a RightsChange changes a limit. */
+/** True if this action of a AccessChange changes a limit. */
 export function isLimitAction(action: string): boolean {
   return LIMIT_ACTIONS.has(action)
 }

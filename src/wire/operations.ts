@@ -19,7 +19,7 @@ import { type LeaseOwner, leaseOwner, leaseId } from './leases.ts'
 import { leveled, leveledEnum, type LeveledFields, leveledOneOf, withLevels } from './leveled.ts'
 import { WireError } from './protobuf.ts'
 import { type KeyRange, RANGE_QUERY, type RangeQuery } from './range.ts'
-import { RIGHTS_CHANGE, type RightsChange } from './access-control.ts'
+import { ACCESS_CHANGE, type AccessChange } from './access-control.ts'
 
 const { First, Rights, EtcdRules, Counters } = Level
 
@@ -196,7 +196,7 @@ export const REVOKE_LEASE: LeveledFields<RevokeLeaseOperation> = {
 }
 
 /** Changes users and roles. */
-interface AccessControlOperation extends RightsChange {
+interface AccessControlOperation extends AccessChange {
   readonly type: 'rights'
 }
 
@@ -480,7 +480,7 @@ export const OPERATION = leveledOneOf<Operation>(
     ],
     grantLease: [10, leveled<GrantLeaseOperation>(GRANT_LEASE), First],
     revokeLease: [11, leveled<RevokeLeaseOperation>(REVOKE_LEASE), First],
-    rights: [12, leveled<AccessControlOperation>({ type: 'rights', ...RIGHTS_CHANGE }), Rights],
+    rights: [12, leveled<AccessControlOperation>({ type: 'rights', ...ACCESS_CHANGE }), Rights],
     increment: [13, increment, Counters],
   },
   { once: 'an operation', needed: 'a command has a missing or unknown operation' },

@@ -1,7 +1,7 @@
 import type { LeaseStatus } from './leases.ts'
 import { bool, bytes, type Fields, message, type MessageType, optional, uint } from './codec.ts'
 import { NO_BYTES } from './protobuf.ts'
-import type { RightsTable } from './access-control.ts'
+import type { AccessTable } from './access-control.ts'
 
 /** The keys in [from, to), in byte order. Without `to`, there is no upper bound. */
 export interface KeyRange {
@@ -49,7 +49,7 @@ export interface ReadExtras {
   /** One for each lease, if leases were requested. */
   readonly leases?: readonly LeaseStatus[] | undefined
   /** All users and roles, if requested. */
-  readonly rights?: RightsTable | undefined
+  readonly rights?: AccessTable | undefined
 }
 
 /** A query for all entries of a range, to use as defaults. */

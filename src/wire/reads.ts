@@ -34,7 +34,7 @@ import {
   Writer,
 } from './protobuf.ts'
 import { rangeQuery, type RangeQuery, type ReadExtras } from './range.ts'
-import { type RightsTable, rightsTable } from './access-control.ts'
+import { type AccessTable, accessTable } from './access-control.ts'
 import type { KeyEntry } from './types.ts'
 
 /** How a read is served: confirmed by a majority, from any one node's state, or under the leader's lease. */
@@ -161,7 +161,7 @@ export function readResultSize(revision: number, entries: FoundEntries, rest?: R
   else for (const entry of entries) size += bytesFieldSize(foundSize(entry))
   if (rest === undefined) return size
   for (const lease of rest.leases ?? []) size += leaseStatus.size(6, lease, true)
-  if (rest.rights !== undefined) size += rightsTable.size(7, rest.rights, true)
+  if (rest.rights !== undefined) size += accessTable.size(7, rest.rights, true)
   return size + (rest.more ? 2 : 0) + optionalUintSize(rest.count)
 }
 
@@ -218,7 +218,7 @@ export function writeReadResult(
   writer.optionalBool(4, rest.more)
   writer.optionalUint(5, rest.count)
   for (const lease of rest.leases ?? []) leaseStatus.write(writer, 6, lease, true)
-  if (rest.rights !== undefined) rightsTable.write(writer, 7, rest.rights, true)
+  if (rest.rights !== undefined) accessTable.write(writer, 7, rest.rights, true)
 }
 
 function readReadResult(reader: Reader): ReadResult {
@@ -228,7 +228,7 @@ function readReadResult(reader: Reader): ReadResult {
   let more = false
   let count = 0
   const leases: LeaseStatus[] = []
-  let rights: RightsTable | undefined
+  let rights: AccessTable | undefined
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x08) revision = reader.uint()
     else if (tag === 0x12) {
@@ -242,7 +242,7 @@ function readReadResult(reader: Reader): ReadResult {
     else if (tag === 0x32) {
       assertRoom(leases.length, 'leases')
       leases.push(leaseStatus.read(reader))
-    } else if (tag === 0x3a) rights = rightsTable.read(reader)
+    } else if (tag === 0x3a) rights = accessTable.read(reader)
     else reader.skip(tag)
   }
   if (rights !== undefined) return { revision, entries, rest: { more, count, rights } }

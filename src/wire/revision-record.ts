@@ -41,7 +41,7 @@ export interface RevisionRecord {
   readonly leases: readonly RecordedLease[]
   /** The leases that have ended. Their keys' deletions are ordinary changes. */
   readonly endedLeases: readonly bigint[]
-  /** All users and roles (`rightsTable`, encoded) if they have changed. */
+  /** All users and roles (`accessTable`, encoded) if they have changed. */
   readonly rights: Uint8Array | undefined
   /** In an archive, the number of events up to and including this record; undefined for none. See `EventLog`. */
   readonly sequence?: number | undefined

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { DEFAULT_LIMITS } from '../../src/client/arguments.ts'
 import { Namespace } from '../../src/client/namespace.ts'
-import { toWireChange, type RightsChange } from '../../src/client/access-control.ts'
+import { toWireChange, type AccessControlChange } from '../../src/client/access-control.ts'
 import { type Operation, prepareTransaction } from '../../src/client/transaction.ts'
 import { InvalidArgumentError } from '../../src/errors.ts'
 
@@ -40,7 +40,7 @@ describe('extra fields in an operation', () => {
 })
 
 describe('extra fields in a permission change', () => {
-  const encode = (change: object) => toWireChange(change as RightsChange, namespace)
+  const encode = (change: object) => toWireChange(change as AccessControlChange, namespace)
 
   it('are ignored if they do not change its meaning', async () => {
     const cases: [object, object][] = [

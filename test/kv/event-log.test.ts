@@ -6,7 +6,7 @@ import type { KvLimits } from '../../src/kv/limits.ts'
 import { leaseOf } from '../../src/kv/rows/change.ts'
 import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
-import { type MirroringChange, mirroringChange } from '../../src/wire/mirroring.ts'
+import { type ArchiveOrStandbyChange, archiveOrStandbyChange } from '../../src/wire/archive-and-standby.ts'
 import { bytes, Replica, restore, succeeded } from './support.ts'
 
 const ARCHIVE = {
@@ -14,8 +14,8 @@ const ARCHIVE = {
   archive: { location: '/a', folder: 'b', lagMs: 1, keepMs: 2, recipients: [] },
 } as const
 
-const mirror = (replica: Replica, change: MirroringChange) =>
-  succeeded(replica.apply(EntryKind.Mirroring, mirroringChange.encode(change)))
+const mirror = (replica: Replica, change: ArchiveOrStandbyChange) =>
+  succeeded(replica.apply(EntryKind.ArchiveOrStandby, archiveOrStandbyChange.encode(change)))
 const grant = (replica: Replica, lease: bigint) =>
   succeeded(replica.run({ type: 'grantLease', lease, ttlMs: 5000 }))
 
@@ -80,9 +80,9 @@ describe('events waiting to be archived', () => {
     const replica = await archiving()
     const archive = { ...ARCHIVE.archive, recipients: ['age1'], keyChanges: 1 }
     mirror(replica, { type: 'setArchive', archive })
-    assert.ok('code' in replica.apply(EntryKind.Mirroring, mirroringChange.encode(ARCHIVE)))
+    assert.ok('code' in replica.apply(EntryKind.ArchiveOrStandby, archiveOrStandbyChange.encode(ARCHIVE)))
     const rival = { type: 'setArchive', archive: { ...archive, recipients: [] } } as const
-    assert.ok('code' in replica.apply(EntryKind.Mirroring, mirroringChange.encode(rival)))
+    assert.ok('code' in replica.apply(EntryKind.ArchiveOrStandby, archiveOrStandbyChange.encode(rival)))
     replica.checkpoint()
     assert.deepEqual((await restore(replica.store)).archiveAndStandby.archive, archive)
   })

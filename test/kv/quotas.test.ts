@@ -5,12 +5,12 @@ import { Level } from '../../src/kv/feature-level.ts'
 import type { KvTuning } from '../../src/kv/limits.ts'
 import type { ApplyResult, Operation } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
-import { toRightsChange } from '../../src/wire/access-control.ts'
+import { toAccessChange } from '../../src/wire/access-control.ts'
 import { encodeCommand } from '../../src/wire/command.ts'
 import { encodeExpiry } from '../../src/wire/expiry.ts'
 import { encodeRecovery } from '../../src/wire/fast-writes.ts'
 import type { Quota } from '../../src/wire/limits.ts'
-import { type MirroringChange, mirroringChange } from '../../src/wire/mirroring.ts'
+import { type ArchiveOrStandbyChange, archiveOrStandbyChange } from '../../src/wire/archive-and-standby.ts'
 import { keyAfter, prefixEnd } from '../../src/wire/range.ts'
 import { EMPTY_RECORD } from '../../src/wire/revision-record.ts'
 import type { Condition, Step, Transaction } from '../../src/wire/types.ts'
@@ -21,11 +21,11 @@ function quotaOf(prefix: string, limits: Partial<Quota> = {}): Quota {
 }
 
 function setQuota(prefix: string, limits: Partial<Quota>): Operation {
-  return { type: 'rights', ...toRightsChange({ action: 'setQuota', quota: quotaOf(prefix, limits) }) }
+  return { type: 'rights', ...toAccessChange({ action: 'setQuota', quota: quotaOf(prefix, limits) }) }
 }
 
 function removeQuota(prefix: string): Operation {
-  return { type: 'rights', ...toRightsChange({ action: 'removeQuota', quota: quotaOf(prefix) }) }
+  return { type: 'rights', ...toAccessChange({ action: 'removeQuota', quota: quotaOf(prefix) }) }
 }
 
 async function withQuotas(
@@ -190,8 +190,8 @@ describe('a quota', () => {
 
   it("never rejects a standby's replay, and is enforced after the promotion", async () => {
     const replica = await withQuotas({ b: { maxKeys: 5 } })
-    const mirror = (change: MirroringChange) =>
-      replica.apply(EntryKind.Mirroring, mirroringChange.encode(change))
+    const mirror = (change: ArchiveOrStandbyChange) =>
+      replica.apply(EntryKind.ArchiveOrStandby, archiveOrStandbyChange.encode(change))
     const none = bytes('')
     succeeded(mirror({ type: 'follow', source: 's', sourceId: bytes('id'), prefix: none }))
     succeeded(mirror({ type: 'copy', revision: 1, entries: [], leases: [], deleted: [], isLast: true }))

@@ -7,9 +7,13 @@ import { EntryKind } from '../../src/raft/types.ts'
 import { encodeCommand } from '../../src/wire/command.ts'
 import { encodeExpiry } from '../../src/wire/expiry.ts'
 import { encodeRecovery } from '../../src/wire/fast-writes.ts'
-import { type MirroringChange, mirroringChange, NO_ARCHIVE_OR_STANDBY } from '../../src/wire/mirroring.ts'
+import {
+  type ArchiveOrStandbyChange,
+  archiveOrStandbyChange,
+  NO_ARCHIVE_OR_STANDBY,
+} from '../../src/wire/archive-and-standby.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-record.ts'
-import { rightsTable } from '../../src/wire/access-control.ts'
+import { accessTable } from '../../src/wire/access-control.ts'
 import {
   bytes,
   changesOf,
@@ -25,8 +29,8 @@ import {
 const FOLLOW = { type: 'follow', source: 'a:1', sourceId: bytes('id'), prefix: bytes('') } as const
 const COPY = { type: 'copy', revision: 1, entries: [], leases: [], deleted: [], isLast: true } as const
 
-const mirror = (replica: Replica, change: MirroringChange): ApplyResult =>
-  replica.apply(EntryKind.Mirroring, mirroringChange.encode(change))
+const mirror = (replica: Replica, change: ArchiveOrStandbyChange): ApplyResult =>
+  replica.apply(EntryKind.ArchiveOrStandby, archiveOrStandbyChange.encode(change))
 const replay = (replica: Replica, ...records: RevisionRecord[]): ApplyResult =>
   mirror(replica, { type: 'replay', records })
 const reasonOf = (result: ApplyResult): string | undefined => ('code' in result ? result.reason : undefined)
@@ -82,7 +86,7 @@ describe('a replay', () => {
     const replica = await Replica.create()
     const withRole = (name: string, changes: number): RevisionRecord => ({
       ...{ ...EMPTY_RECORD, revision: 1 },
-      rights: rightsTable.encode({ enabled: false, users: [], roles: [{ name, permissions: [] }], changes }),
+      rights: accessTable.encode({ enabled: false, users: [], roles: [{ name, permissions: [] }], changes }),
     })
     succeeded(replay(replica, withRole('new', 2)))
     succeeded(replay(replica, withRole('old', 1)))

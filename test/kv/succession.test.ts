@@ -6,14 +6,18 @@ import { EMPTY_META, type Meta } from '../../src/kv/layout.ts'
 import { assignIdentity, revisionOfNow } from '../../src/kv/succession.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import { type InheritOptions, successorOf } from '../../src/storage/state/inherited-state.ts'
-import { type MirroringChange, mirroringChange, NO_ARCHIVE_OR_STANDBY } from '../../src/wire/mirroring.ts'
+import {
+  type ArchiveOrStandbyChange,
+  archiveOrStandbyChange,
+  NO_ARCHIVE_OR_STANDBY,
+} from '../../src/wire/archive-and-standby.ts'
 import { isTokenLease } from '../../src/wire/token.ts'
 import { bytes, Replica, succeeded } from './support.ts'
 
 const NOW = revisionOfNow(Date.UTC(2027, 0))
 const identityOf = (name: string): Buffer => Buffer.alloc(16, name)
-const mirror = (replica: Replica, change: MirroringChange) =>
-  succeeded(replica.apply(EntryKind.Mirroring, mirroringChange.encode(change)))
+const mirror = (replica: Replica, change: ArchiveOrStandbyChange) =>
+  succeeded(replica.apply(EntryKind.ArchiveOrStandby, archiveOrStandbyChange.encode(change)))
 const identify = (replica: Replica, name: string) =>
   mirror(replica, { type: 'identify', identity: identityOf(name), clockRevision: NOW })
 

@@ -1,5 +1,5 @@
 import { setArchiveRequest } from '../../src/wire/archive.ts'
-import { mirroringChange } from '../../src/wire/mirroring.ts'
+import { archiveOrStandbyChange } from '../../src/wire/archive-and-standby.ts'
 import { type Example, example } from './example.ts'
 
 const settings = { location: '/a', lagMs: 1, keepMs: 2, recipients: ['age1a', 'age1b'] }
@@ -7,7 +7,7 @@ const settings = { location: '/a', lagMs: 1, keepMs: 2, recipients: ['age1a', 'a
 /** The formats of feature level `Encryption`. */
 export const ENCRYPTION_EXAMPLES: readonly Example[] = [
   example('encryption: the request', setArchiveRequest, { ...settings, plaintext: true }),
-  example('encryption: set the archive', mirroringChange, {
+  example('encryption: set the archive', archiveOrStandbyChange, {
     type: 'setArchive',
     archive: { ...settings, folder: 'b', keyChanges: 3 },
   }),

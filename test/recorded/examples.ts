@@ -4,7 +4,7 @@ import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { type Example, example } from './example.ts'
 import { ENCRYPTION_EXAMPLES } from './encryption.ts'
 import { LIMIT_EXAMPLES } from './limits.ts'
-import { grantPermission, accessControl } from './rights.ts'
+import { grantPermission, accessControl } from './access-control.ts'
 import { encodeFeatureLevel } from '../../src/kv/feature-level.ts'
 import { decodeMeta, encodeMeta } from '../../src/kv/layout.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
@@ -42,7 +42,7 @@ import * as sessions from '../../src/wire/unary/sessions.ts'
 import * as writes from '../../src/wire/unary/writes.ts'
 import { clusterMethods } from '../../src/wire/proto.ts'
 import { watchRequest, watchResponse } from '../../src/wire/watch.ts'
-import { NO_ARCHIVE_OR_STANDBY } from '../../src/wire/mirroring.ts'
+import { NO_ARCHIVE_OR_STANDBY } from '../../src/wire/archive-and-standby.ts'
 
 const { Backup, StateDigests } = clusterMethods()
 

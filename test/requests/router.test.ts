@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { LeaderHint } from '../../src/errors.ts'
 import { AccessControl } from '../../src/kv/access/access-control.ts'
-import { INVALID_LOGIN, type Identity } from '../../src/kv/access/identity.ts'
+import { INVALID_LOGIN, type CallerIdentity } from '../../src/kv/access/identity.ts'
 import type { Pending, PendingRead } from '../../src/replica/pending.ts'
 import type { CallListener } from '../../src/rpc/channel.ts'
 import type {
@@ -126,7 +126,7 @@ class Pair {
     return outcome.responses
   }
 
-  get users(): Identity[] {
+  get users(): CallerIdentity[] {
     return this.writes.map(({ user }) => user)
   }
 
@@ -289,7 +289,7 @@ describe('a read at a follower that was behind when it authenticated the caller'
     }
     const source = { accessControl: rightsWith(before) }
     const applied = new TestLog()
-    const users: Identity[] = []
+    const users: CallerIdentity[] = []
     const read = (request: PendingRead): void => {
       users.push(request.user)
       source.accessControl = rightsWith(after)

@@ -9,8 +9,8 @@ import { encodeCommand, encodeSessionChange, withUser } from '../../src/wire/com
 import { configurationCodec } from '../../src/wire/configuration.ts'
 import { encodeRecovery } from '../../src/wire/fast-writes.ts'
 import { encodeExpiry } from '../../src/wire/expiry.ts'
-import { mirroringChange } from '../../src/wire/mirroring.ts'
-import type { RightsChange } from '../../src/wire/access-control.ts'
+import { archiveOrStandbyChange } from '../../src/wire/archive-and-standby.ts'
+import type { AccessChange } from '../../src/wire/access-control.ts'
 import { bytes, put, refusal, Replica, succeeded } from '../kv/support.ts'
 import { ReplicaEvents } from '../../src/replica/events.ts'
 
@@ -60,7 +60,7 @@ const OPERATIONS: { readonly [Type in Operation['type']]: readonly (Operation & 
   compact: [{ type: 'compact', revision: 3 }],
 }
 
-function rights(change: Partial<RightsChange>): Operation & { type: 'rights' } {
+function rights(change: Partial<AccessChange>): Operation & { type: 'rights' } {
   const none = { action: '', user: '', role: '', password: Buffer.alloc(0), permission: null }
   return { type: 'rights', ...none, ...change }
 }
@@ -128,8 +128,8 @@ describe('the audit log', () => {
 
   it('logs a refused promotion', async () => {
     const { replica, lines } = await auditedReplica()
-    const promote = mirroringChange.encode({ type: 'promote', firstRevision: 100, force: false })
-    refusal(replica.apply(EntryKind.Mirroring, promote))
+    const promote = archiveOrStandbyChange.encode({ type: 'promote', firstRevision: 100, force: false })
+    refusal(replica.apply(EntryKind.ArchiveOrStandby, promote))
     assert.deepEqual(
       lines().map(({ operation, msg }) => [operation, msg]),
       [['promote', 'refused']],

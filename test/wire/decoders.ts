@@ -28,7 +28,7 @@ import { decodeExpiry, encodeExpiry } from '../../src/wire/expiry.ts'
 import { decodeLogState } from '../../src/wire/log-state.ts'
 import { decodePeerFrame } from '../../src/wire/message.ts'
 import { WireError } from '../../src/wire/protobuf.ts'
-import { rightsChange, rightsTable } from '../../src/wire/access-control.ts'
+import { accessChange, accessTable } from '../../src/wire/access-control.ts'
 import { decodeSnapshotFrame } from '../../src/wire/snapshot-frame.ts'
 import { changeRightsRequest, changeRightsResponse } from '../../src/wire/unary/access-control.ts'
 import { closeSessionResponse } from '../../src/wire/unary/sessions.ts'
@@ -37,8 +37,12 @@ import { leaseListRequest, leaseListResponse, locksRequest, locksResponse } from
 import { NO_USAGE, usageReport, usageRequest } from '../../src/wire/usage.ts'
 import type { Codec } from '../../src/wire/codec.ts'
 import { emptyMessage, limitsResponse } from '../../src/wire/limits.ts'
-import { accessControl } from '../recorded/rights.ts'
-import { mirroringChange, mirroringState, NO_ARCHIVE_OR_STANDBY } from '../../src/wire/mirroring.ts'
+import { accessControl } from '../recorded/access-control.ts'
+import {
+  archiveOrStandbyChange,
+  archiveAndStandbyState,
+  NO_ARCHIVE_OR_STANDBY,
+} from '../../src/wire/archive-and-standby.ts'
 import { EMPTY_RECORD, recordedLease, revisionRecord } from '../../src/wire/revision-record.ts'
 import { followRequest, followResponse, followStatus } from '../../src/wire/follow.ts'
 import { statusRequest } from '../../src/wire/cluster.ts'
@@ -169,13 +173,13 @@ export const DECODERS: readonly Decoder[] = [
   ]),
   onWire('recordedLease', recordedLease.decode, [recordedLease.encode(lease)]),
   unlimited(onWire('revisionRecord', revisionRecord.decode, [revisionRecord.encode(record)])),
-  onWire('mirroringState', mirroringState.decode, [
-    mirroringState.encode({ ...NO_ARCHIVE_OR_STANDBY, following }),
+  onWire('archiveAndStandbyState', archiveAndStandbyState.decode, [
+    archiveAndStandbyState.encode({ ...NO_ARCHIVE_OR_STANDBY, following }),
   ]),
   unlimited(
-    onWire('mirroringChange', mirroringChange.decode, [
-      mirroringChange.encode({ type: 'replay', records: [record] }),
-      mirroringChange.encode({ type: 'follow', ...following }),
+    onWire('archiveOrStandbyChange', archiveOrStandbyChange.decode, [
+      archiveOrStandbyChange.encode({ type: 'replay', records: [record] }),
+      archiveOrStandbyChange.encode({ type: 'follow', ...following }),
     ]),
   ),
   onWire('followRequest', followRequest.decode, [
@@ -200,9 +204,9 @@ export const DECODERS: readonly Decoder[] = [
   onWire('logLevelResponse', logLevelResponse.decode, [
     logLevelResponse.encode({ level: 'debug', previous: 'info' }),
   ]),
-  onWire('rightsTable', rightsTable.decode, [accessControl.encoded]),
+  onWire('accessTable', accessTable.decode, [accessControl.encoded]),
   onWire('Rights.decode', (bytes) => AccessControl.decode(bytes), [accessControl.encoded]),
-  onWire('rightsChange', rightsChange.decode, recorded(/^command .*: rights|^limits: set/)),
+  onWire('accessChange', accessChange.decode, recorded(/^command .*: rights|^limits: set/)),
   onWire('limitsResponse', limitsResponse.decode, recorded(/^limits: the list/)),
   withExample('locksRequest', locksRequest, { prefix: NAME, after: NAME, limit: 5, waiters: 2 }),
   withExample('locksResponse', locksResponse, {

@@ -2,7 +2,10 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { decodeCommand, encodeCommand } from '../../src/wire/command.ts'
 import { Level } from '../../src/wire/feature-level.ts'
-import { featureLevelOfMirroring, type MirroringChange } from '../../src/wire/mirroring.ts'
+import {
+  featureLevelOfArchiveOrStandby,
+  type ArchiveOrStandbyChange,
+} from '../../src/wire/archive-and-standby.ts'
 import { featureLevelOf } from '../../src/wire/operations.ts'
 import { loadProtos } from '../../src/wire/proto.ts'
 import { NO_BYTES, Writer } from '../../src/wire/protobuf.ts'
@@ -67,7 +70,7 @@ describe('the feature level', () => {
   it('of a standby change counts only the fields that are set', () => {
     const follow = { type: 'follow', source: 's', sourceId: key, prefix: key } as const
     const archive = { location: '/a', folder: 'b', lagMs: 1, keepMs: 2, recipients: [] }
-    const levels: [MirroringChange, Level][] = [
+    const levels: [ArchiveOrStandbyChange, Level][] = [
       [{ type: 'setArchive', archive: undefined }, Level.EtcdRules],
       [{ ...follow, sourceAncestors: [], mayRecopy: false }, Level.EtcdRules],
       [{ ...follow, sourceIdentity: NO_BYTES }, Level.Identity],
@@ -81,7 +84,8 @@ describe('the feature level', () => {
       [{ type: 'setArchive', archive: { ...archive, recipients: ['age1'] } }, Level.Encryption],
       [{ type: 'setArchive', archive: { ...archive, keyChanges: 2 } }, Level.Encryption],
     ]
-    for (const [change, level] of levels) assert.equal(featureLevelOfMirroring(change), level, change.type)
+    for (const [change, level] of levels)
+      assert.equal(featureLevelOfArchiveOrStandby(change), level, change.type)
   })
 })
 

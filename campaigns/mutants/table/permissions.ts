@@ -12,7 +12,7 @@ export const PERMISSIONS: readonly Mutant[] = [
         replace: `  for (const step of otherwise.length > 0 ? then : [...then]) add(step)\n`,
       },
     ],
-    caughtBy: tests('api/balsa/rights'),
+    caughtBy: tests('api/balsa/access-control'),
   },
   {
     name: 'sessions-of-others',
@@ -24,7 +24,7 @@ export const PERMISSIONS: readonly Mutant[] = [
         replace: `    return this.user === '' || user === undefined || user !== ''\n`,
       },
     ],
-    caughtBy: tests('kv/rights'),
+    caughtBy: tests('kv/access-control'),
   },
   {
     name: 'recovery-without-rights',
@@ -36,7 +36,7 @@ export const PERMISSIONS: readonly Mutant[] = [
         replace: ``,
       },
     ],
-    caughtBy: tests('kv/rights'),
+    caughtBy: tests('kv/access-control'),
   },
   {
     name: 'quota-blocks-shrinking',

@@ -1,5 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import type { RightsChange } from '../../../src/client/access-control.ts'
+import type { AccessControlChange } from '../../../src/client/access-control.ts'
 import { BalsaError } from '../../../src/errors.ts'
 import { ROOT } from '../../../src/kv/access/access-control.ts'
 import type { Dial } from '../../../src/rpc/message-stream.ts'
@@ -140,11 +140,11 @@ export class Application {
     this.#process.clock.after(this.#rng.between(0, 1500), () => void release().catch(() => {}))
   }
 
-  #accessControlChange(): RightsChange {
+  #accessControlChange(): AccessControlChange {
     const rng = this.#rng
     const [user, role] = [rng.pick(['ann', 'bob']), 'dev']
     const range = { key: rng.pick(KEYS) }
-    return rng.pick<RightsChange>([
+    return rng.pick<AccessControlChange>([
       { action: 'addUser', user: ROOT },
       { action: rng.chance(0.7) ? 'enable' : 'disable', force: true },
       { action: 'addUser', user },

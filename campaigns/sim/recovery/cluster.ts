@@ -1,6 +1,6 @@
 import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import type { LogEntry, NodeId } from '../../../src/raft/types.ts'
-import type { ArchiveAndStandby } from '../../../src/wire/mirroring.ts'
+import type { ArchiveAndStandby } from '../../../src/wire/archive-and-standby.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Events } from '../engine/events.ts'
 import type { Network } from '../engine/network.ts'

@@ -1,6 +1,6 @@
 import { sizesFor } from '../../../src/config/memory.ts'
 import type { CommandResult } from '../../../src/kv/types.ts'
-import type { RightsChange } from '../../../src/wire/access-control.ts'
+import type { AccessChange } from '../../../src/wire/access-control.ts'
 import { NO_BYTES } from '../../../src/wire/protobuf.ts'
 import type { World } from '../world.ts'
 import { NOTHING } from './expiry-bound.ts'
@@ -22,7 +22,7 @@ export function isOverResponseBudget({ leaderNode }: World): boolean {
 
 /** A user fills a session with responses that it never acknowledges, and is then deleted. Any step may be refused. */
 export async function abandonSession(world: World): Promise<void> {
-  const change = (action: RightsChange['action']): Promise<unknown> =>
+  const change = (action: AccessChange['action']): Promise<unknown> =>
     world.writeAsRoot({
       type: 'rights',
       action,

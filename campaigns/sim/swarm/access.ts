@@ -1,7 +1,7 @@
 import { type AccessControl, ROOT } from '../../../src/kv/access/access-control.ts'
 import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../../src/raft/types.ts'
-import type { Permission, RightsChange } from '../../../src/wire/access-control.ts'
+import type { Permission, AccessChange } from '../../../src/wire/access-control.ts'
 import { decodeCommand, decodeSessionChange } from '../../../src/wire/command.ts'
 import { NO_BYTES } from '../../../src/wire/protobuf.ts'
 import { Rng } from '../engine/rng.ts'
@@ -109,7 +109,7 @@ export class SimulatedAccess {
   }
 }
 
-type Change = Partial<RightsChange> & Pick<RightsChange, 'action'>
+type Change = Partial<AccessChange> & Pick<AccessChange, 'action'>
 
 function missingSteps(accessControl: AccessControl, hasIssuer: boolean): Change[] {
   const steps: [isDone: boolean, Change][] = [

@@ -1,6 +1,6 @@
 import type { ApplyResult, Command, Operation, StateMachine } from '../../../src/kv/types.ts'
 import { EntryKind, type LogEntry, type LogIndex } from '../../../src/raft/types.ts'
-import { toRightsChange } from '../../../src/wire/access-control.ts'
+import { toAccessChange } from '../../../src/wire/access-control.ts'
 import { decodeCommand } from '../../../src/wire/command.ts'
 import { type Quota, DEFAULT_SUBJECT } from '../../../src/wire/limits.ts'
 import { Rng } from '../engine/rng.ts'
@@ -91,7 +91,7 @@ export class SimulatedQuotas {
       maxBytes: limitsKeys && rng.chance(0.6) ? 0 : Math.max(1, bytes - 5 + rng.below(60)),
       mode: rng.chance(0.9) ? 'enforce' : 'log',
     }
-    this.#world.changeRights(toRightsChange({ action: remove ? 'removeQuota' : 'setQuota', quota }))
+    this.#world.changeRights(toAccessChange({ action: remove ? 'removeQuota' : 'setQuota', quota }))
   }
 
   #changeRateLimit(remove: boolean): void {
@@ -103,7 +103,7 @@ export class SimulatedQuotas {
       mode: 'enforce',
     } as const
     this.#world.changeRights(
-      toRightsChange({ action: remove ? 'removeRateLimit' : 'setRateLimit', rateLimit }),
+      toAccessChange({ action: remove ? 'removeRateLimit' : 'setRateLimit', rateLimit }),
     )
   }
 

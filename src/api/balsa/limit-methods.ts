@@ -1,7 +1,7 @@
 import { ADMIN_ONLY, ANY_USER } from '../../kv/access/permissions.ts'
 import { notLeader } from '../../replica/refusals.ts'
 import type { Replica } from '../../replica/replica.ts'
-import { rightsChange } from '../../wire/access-control.ts'
+import { accessChange } from '../../wire/access-control.ts'
 import { type ErrorDetail, invalid, refusal } from '../../wire/error-detail.ts'
 import {
   DEFAULT_SUBJECT,
@@ -17,14 +17,14 @@ import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 import type { Callers } from '../../requests/callers.ts'
 import { operatorMethod } from './operator-method.ts'
 import type { Method } from '../../requests/request.ts'
-import type { Identity } from '../../kv/access/identity.ts'
+import type { CallerIdentity } from '../../kv/access/identity.ts'
 
 /** Cluster.SetLimit, the only way to change a quota or a rate limit, and Cluster.Limits. Both run on the leader. */
 export function limitMethods(replica: Replica, callers: Callers): Method<unknown, unknown>[] {
   const set = operatorMethod(
     replica,
     callers,
-    { path: setLimitMethod.path, request: rightsChange, response: emptyMessage },
+    { path: setLimitMethod.path, request: accessChange, response: emptyMessage },
     async (change, caller): Promise<object | ErrorDetail> => {
       if (!isLimitAction(change.action)) return invalid('SetLimit only changes quotas and rate limits')
       const user = await callers.userOf(caller)
@@ -59,7 +59,7 @@ export function limitMethods(replica: Replica, callers: Callers): Method<unknown
  */
 export function visibleLimits(
   { accessControl, quotas }: Pick<Replica['machine'], 'accessControl' | 'quotas'>,
-  user: Identity,
+  user: CallerIdentity,
 ): LimitsResponse {
   const isAdmin = accessControl.refusalOf(user, ADMIN_ONLY) === undefined
   const mayRead = (from: Uint8Array): boolean =>

@@ -10,7 +10,7 @@ import type { ClusterIds } from '../../wire/types.ts'
 import { type WatchRequest, watchRequest, watchResponse } from '../../wire/watch.ts'
 import type { Callers } from '../../requests/callers.ts'
 import type { Admission } from '../../requests/admission.ts'
-import { type Identity, bindingsOf } from '../../kv/access/identity.ts'
+import { type CallerIdentity, bindingsOf } from '../../kv/access/identity.ts'
 import { internalStatus } from '../../rpc/grpc-errors.ts'
 
 export interface WatchHandlerDeps {
@@ -43,7 +43,7 @@ class WatchStream implements IncomingListener, WatchSink, WatchOutput {
   #isClosed = false
   /** When the client's token expires, in milliseconds since the Unix epoch. */
   #expiresAtMs = Infinity
-  #user: Identity
+  #user: CallerIdentity
 
   constructor(deps: WatchHandlerDeps, client: IncomingStream) {
     this.#deps = deps
@@ -113,7 +113,7 @@ class WatchStream implements IncomingListener, WatchSink, WatchOutput {
   // ---- sending to the client ----
 
   /** An external identity follows its bindings, so that replacing one with another does not end the watch. */
-  get user(): Identity {
+  get user(): CallerIdentity {
     const isExternal = typeof this.#user === 'string' && bindingsOf(this.#user) !== undefined
     const current = isExternal && this.#deps.admission.callers.userOf(this.#client)
     return typeof current === 'string' ? current : this.#user

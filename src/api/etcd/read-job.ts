@@ -57,7 +57,7 @@ export class PacedResponse {
       // A single large value fits in one page, so it was read without admission.
       if (budget.isTight && lengthOf(parts) > budget.smallBytes && !job.tryAdmit()) {
         parts.length = 0
-        await job.admit()
+        await job.acquireSlot()
         parts = await job.withRestarts(this.build)
       }
       const length = lengthOf(parts)
@@ -198,7 +198,7 @@ export class ReadJob implements BudgetUser {
     return (this.isLarge = this.node.budget.tryAdmit(this))
   }
 
-  async admit(): Promise<void> {
+  async acquireSlot(): Promise<void> {
     if (this.tryAdmit()) return
     await this.#wait((resolve, reject) => {
       if (!this.node.budget.enqueue(this, resolve)) reject(errors.tooManyRequests)

@@ -21,7 +21,7 @@ import { keyEntrySize } from '../../wire/reads.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { WatchEvent } from '../../wire/watch.ts'
 import type { Admission } from '../../requests/admission.ts'
-import type { Identity } from '../../kv/access/identity.ts'
+import type { CallerIdentity } from '../../kv/access/identity.ts'
 
 /** The watch ID that means no watch, or every watch on the stream. */
 const NO_ID = '-1'
@@ -188,7 +188,7 @@ export class WatchStream implements IncomingListener {
     await scheduler.result(Priority.Input, connection, () => this.#create(create, user))
   }
 
-  #create(request: WatchCreateRequest, user: Identity): Promise<void> | void {
+  #create(request: WatchCreateRequest, user: CallerIdentity): Promise<void> | void {
     const { node, callers, format } = this.#deps
     const range = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
     if (this.#isClosed) return
@@ -351,7 +351,7 @@ export interface WatchCancellation {
 
 /** One watch on a stream. */
 export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
-  readonly user: Identity
+  readonly user: CallerIdentity
   readonly #deps: WatcherDeps
   readonly #id: string
   /** The watch ID, encoded as a WatchResponse field. */
@@ -378,7 +378,7 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
     deps: WatcherDeps,
     id: string,
     request: WatchCreateRequest,
-    user: Identity,
+    user: CallerIdentity,
     expiresAtMs: number,
   ) {
     this.#deps = deps

@@ -6,7 +6,7 @@ import { entryOf, RowReader } from '../../kv/rows/change.ts'
 import type { StateChange } from '../../kv/types.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
 import { keyAfter } from '../../wire/range.ts'
-import type { Permission, RightsTable } from '../../wire/access-control.ts'
+import type { Permission, AccessTable } from '../../wire/access-control.ts'
 import { type Destination, nullDestination, StateBuilder } from '../../storage/snapshot/builder.ts'
 import type { StateSnapshot } from '../../storage/snapshot/snapshot.ts'
 import { BoltWriter } from './bolt-writer.ts'
@@ -216,7 +216,7 @@ export class EtcdSnapshotWriter implements AsyncDisposable {
     return last
   }
 
-  async #putAccessControl({ changes, users, roles }: RightsTable): Promise<void> {
+  async #putAccessControl({ changes, users, roles }: AccessTable): Promise<void> {
     await this.#putNamed('auth', [
       ['authEnabled', Buffer.of(Number(this.authEnabled))],
       ['authRevision', uint64(changes + 1)],

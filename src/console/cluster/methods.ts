@@ -8,7 +8,7 @@ import { statusMethod } from '../../wire/services.ts'
 import type { ConsoleDeps, Methods } from '../method.ts'
 import type { ClusterTotals } from './messages.ts'
 import { ClusterSurvey } from './survey.ts'
-import type { Identity } from '../../kv/access/identity.ts'
+import type { CallerIdentity } from '../../kv/access/identity.ts'
 
 const ALL_KEYS = Object.freeze({ from: new Uint8Array(0), to: undefined })
 
@@ -58,7 +58,7 @@ export function clusterMethods({
 }
 
 /** Reads the local state directly, so that an open page does not show up as load. */
-function totalsOf({ machine, accessControl }: Replica, user: Identity): ClusterTotals {
+function totalsOf({ machine, accessControl }: Replica, user: CallerIdentity): ClusterTotals {
   const mayCount =
     !machine.isBusy && accessControl.refusalOf(user, { ...ANY_USER, read: [ALL_KEYS] }) === undefined
   const counted = mayCount

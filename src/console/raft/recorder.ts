@@ -215,7 +215,7 @@ const KINDS: Readonly<Record<EntryKind, string>> = Object.freeze({
   [EntryKind.FeatureLevel]: 'level',
   [EntryKind.Expiry]: 'expiry',
   [EntryKind.Recovery]: 'recovery',
-  [EntryKind.Mirroring]: 'mirroring',
+  [EntryKind.ArchiveOrStandby]: 'mirroring',
 })
 
 const SHORT_NAMES: Readonly<Partial<Record<Operation['type'], string>>> = Object.freeze({

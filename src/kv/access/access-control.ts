@@ -1,12 +1,12 @@
 import { crc32 } from 'node:zlib'
 import type { KeyRange } from '../../wire/range.ts'
-import { type RightsTable, type Role, type User, rightsTable } from '../../wire/access-control.ts'
+import { type AccessTable, type Role, type User, accessTable } from '../../wire/access-control.ts'
 import type { Limits } from '../../wire/limits.ts'
 import { NO_LIMITS } from '../limit-changes.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
 import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
 import { partitionPoint } from '../../binary-search.ts'
-import { type Identity, nameOf, unauthenticated, bindingsOf } from './identity.ts'
+import { type CallerIdentity, nameOf, unauthenticated, bindingsOf } from './identity.ts'
 import { KeyRangeSet } from './key-ranges.ts'
 import type { RequiredPermissions } from './permissions.ts'
 import { bindingId } from './issuers.ts'
@@ -24,7 +24,7 @@ interface UserPermissions {
 /** There is no limit on the number of external identities. */
 const MAX_CACHED = 10_000
 
-const EMPTY_TABLE: RightsTable = Object.freeze({ enabled: false, users: [], roles: [], changes: 0 })
+const EMPTY_TABLE: AccessTable = Object.freeze({ enabled: false, users: [], roles: [], changes: 0 })
 
 /**
  * A cluster's users and roles. Immutable: a change creates a new instance. The model is etcd's: users have roles, and
@@ -34,7 +34,7 @@ export class AccessControl {
   /** The state of a new cluster: access control is off. */
   static readonly NONE = new AccessControl(EMPTY_TABLE)
 
-  readonly table: RightsTable
+  readonly table: AccessTable
   /** The length of `encoded`. */
   readonly size: number
   /** False only for a table freshly imported from etcd, which sorts names by their bytes. */
@@ -47,7 +47,7 @@ export class AccessControl {
    * @param previous the state that this table was derived from. If given, only the difference is encoded to compute
    *   the size
    */
-  constructor(table: RightsTable, previous?: AccessControl) {
+  constructor(table: AccessTable, previous?: AccessControl) {
     this.table = table
     this.size = previous ? previous.size + sizeDelta(previous.table, table) : this.encoded.length
     this.isSorted = previous?.isSorted === true || (isSorted(table.users) && isSorted(table.roles))
@@ -58,7 +58,7 @@ export class AccessControl {
    * many changes.
    */
   get encoded(): Uint8Array {
-    return (this.#encoded ??= rightsTable.encode(this.table))
+    return (this.#encoded ??= accessTable.encode(this.table))
   }
 
   get checksum(): number {
@@ -70,7 +70,7 @@ export class AccessControl {
     // Copied, because decoded byte fields are views of a record that should not be kept in memory.
     return encoded.length === 0
       ? AccessControl.NONE
-      : new AccessControl(rightsTable.decode(new Uint8Array(encoded)))
+      : new AccessControl(accessTable.decode(new Uint8Array(encoded)))
   }
 
   get enabled(): boolean {
@@ -87,7 +87,7 @@ export class AccessControl {
   }
 
   /** True for a user, and for an external identity that has a role. */
-  knows(identity: Identity): identity is string {
+  knows(identity: CallerIdentity): identity is string {
     return typeof identity === 'string' && this.#permissionsOf(identity) !== undefined
   }
 
@@ -111,7 +111,7 @@ export class AccessControl {
   }
 
   /** Returns a refusal if the user lacks the required permissions, or undefined if the request is allowed. */
-  refusalOf(identity: Identity, required: RequiredPermissions): ErrorDetail | undefined {
+  refusalOf(identity: CallerIdentity, required: RequiredPermissions): ErrorDetail | undefined {
     if (!this.enabled) return undefined
     const granted = typeof identity === 'string' ? this.#permissionsOf(identity) : undefined
     if (granted === undefined) return unauthenticated(identity)
@@ -129,18 +129,18 @@ export class AccessControl {
   }
 
   /** The keys that a user may read or write. Undefined for administrators and for unknown users. */
-  permittedKeys(identity: Identity, access: 'read' | 'write'): KeyRangeSet | undefined {
+  permittedKeys(identity: CallerIdentity, access: 'read' | 'write'): KeyRangeSet | undefined {
     const granted = typeof identity === 'string' ? this.#permissionsOf(identity) : undefined
     return granted?.isRoot === false ? granted[access] : undefined
   }
 
   /** All users and roles, without passwords. */
-  get redacted(): RightsTable {
+  get redacted(): AccessTable {
     return { ...this.table, users: this.table.users.map((user) => ({ ...user, password: NO_BYTES })) }
   }
 
   /** One user and their roles, without the password. */
-  redactedFor(identity: Identity): RightsTable {
+  redactedFor(identity: CallerIdentity): AccessTable {
     const own = typeof identity === 'string' ? this.rolesOf(identity) : undefined
     const users = own === undefined ? [] : [{ name: nameOf(identity)!, password: NO_BYTES, roles: own }]
     const roles = this.table.roles.filter(({ name }) => users[0]?.roles.includes(name))
@@ -199,12 +199,12 @@ function isSorted(all: readonly Named[]): boolean {
  * How many bytes larger the encoding of `next` is. Items are encoded independently, so those in both tables cancel
  * out.
  */
-function sizeDelta(previous: RightsTable, next: RightsTable): number {
+function sizeDelta(previous: AccessTable, next: AccessTable): number {
   const [oldUsers, newUsers] = differingParts(previous.users, next.users)
   const [oldRoles, newRoles] = differingParts(previous.roles, next.roles)
   return (
-    rightsTable.encode({ ...next, users: newUsers, roles: newRoles }).length -
-    rightsTable.encode({ ...previous, users: oldUsers, roles: oldRoles }).length
+    accessTable.encode({ ...next, users: newUsers, roles: newRoles }).length -
+    accessTable.encode({ ...previous, users: oldUsers, roles: oldRoles }).length
   )
 }
 

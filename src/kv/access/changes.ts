@@ -1,10 +1,10 @@
 import { Level } from '../feature-level.ts'
 import {
-  type RightsTable,
+  type AccessTable,
   type Role,
   type User,
   type Permission,
-  type RightsChange,
+  type AccessChange,
   isPasswordHash,
 } from '../../wire/access-control.ts'
 import { isLimitAction, type Limits, type Quota } from '../../wire/limits.ts'
@@ -44,7 +44,7 @@ class RefusedChangeError extends Error {
  */
 export function applyAccessChange(
   accessControl: AccessControl,
-  change: RightsChange,
+  change: AccessChange,
   featureLevel: number,
 ): AccessControl | ErrorDetail {
   try {
@@ -74,18 +74,18 @@ export function withRootPassword(accessControl: AccessControl, password: Uint8Ar
   return new AccessControl({ ...table, changes: table.changes + 1 })
 }
 
-function successorOf(previous: AccessControl, table: RightsTable): AccessControl | ErrorDetail {
+function successorOf(previous: AccessControl, table: AccessTable): AccessControl | ErrorDetail {
   const next = new AccessControl({ ...table, changes: previous.table.changes + 1 }, previous)
   if (next.size <= MAX_ACCESS_CONTROL_BYTES) return next
   const contents = table.limits === undefined ? 'users and roles' : 'users, roles and limits'
   return invalid(`the total size of all ${contents} cannot exceed ${MAX_ACCESS_CONTROL_BYTES} bytes`)
 }
 
-function withLimits(table: RightsTable, limits: Limits): RightsTable {
+function withLimits(table: AccessTable, limits: Limits): AccessTable {
   return { ...table, limits: limits.quotas.length + limits.rateLimits.length > 0 ? limits : undefined }
 }
 
-function tableAfter(accessControl: AccessControl, change: RightsChange, featureLevel: number): RightsTable {
+function tableAfter(accessControl: AccessControl, change: AccessChange, featureLevel: number): AccessTable {
   const { table } = accessControl
   const { action, user, role, password } = change
   if (password.length > 0 && !isPasswordHash(password))
@@ -211,7 +211,7 @@ function roleOf(accessControl: AccessControl, name: string): Role {
   throw new RefusedChangeError(`there is no role ${JSON.stringify(name)}`, 'ROLE_NOT_FOUND')
 }
 
-function permissionOf({ permission }: RightsChange): Permission {
+function permissionOf({ permission }: AccessChange): Permission {
   if (permission === null) throw new RefusedChangeError('a permission change requires a key range')
   const { from, to } = permission
   if (to.length > 0 && Buffer.compare(from, to) >= 0) throw new RefusedChangeError('the key range is empty')
@@ -222,15 +222,15 @@ function hasSameKeys(a: Permission, b: Permission): boolean {
   return Buffer.compare(a.from, b.from) === 0 && Buffer.compare(a.to, b.to) === 0
 }
 
-function withUser({ table, isSorted }: AccessControl, user: User): RightsTable {
+function withUser({ table, isSorted }: AccessControl, user: User): AccessTable {
   return { ...table, users: withItem(table.users, user, isSorted) }
 }
 
-function withoutUser(table: RightsTable, user: User): RightsTable {
+function withoutUser(table: AccessTable, user: User): AccessTable {
   return { ...table, users: table.users.toSpliced(table.users.indexOf(user), 1) }
 }
 
-function withRole({ table, isSorted }: AccessControl, role: Role): RightsTable {
+function withRole({ table, isSorted }: AccessControl, role: Role): AccessTable {
   return { ...table, roles: withItem(table.roles, role, isSorted) }
 }
 

@@ -1,7 +1,7 @@
 import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
 
 /** The caller of a request: a user name or an external identity, rejected credentials, or undefined if anonymous. */
-export type Identity = string | FailedLogin | undefined
+export type CallerIdentity = string | FailedLogin | undefined
 
 /** Credentials that were not accepted. That matters only if access control is on when the request is executed. */
 export interface FailedLogin {
@@ -66,19 +66,19 @@ export function bindingsOf(identity: string): string[] | undefined {
 }
 
 /** Undefined unless the caller has logged in. */
-export function nameOf(identity: Identity): string | undefined {
+export function nameOf(identity: CallerIdentity): string | undefined {
   if (typeof identity !== 'string') return undefined
   const at = identity.indexOf(SEPARATOR)
   return at < 0 ? identity : identity.slice(0, at)
 }
 
 /** The form in which a log entry has an identity. */
-export function storedFormOf(identity: Identity): string | undefined {
+export function storedFormOf(identity: CallerIdentity): string | undefined {
   return typeof identity === 'object' ? identity.stored : identity
 }
 
 /** Returns the refusal for a caller who is not one of the cluster's users. Also accepts the stored form. */
-export function unauthenticated(identity: Identity): ErrorDetail {
+export function unauthenticated(identity: CallerIdentity): ErrorDetail {
   const stored = storedFormOf(identity)
   const failed = FAILED_LOGINS.find((each) => each.stored === stored)
   if (failed !== undefined) return { ...failed.refusal }

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import type { RightsChange, RightsTable } from '../../wire/access-control.ts'
+import type { AccessChange, AccessTable } from '../../wire/access-control.ts'
 import { type ErrorDetail, invalid } from '../../wire/error-detail.ts'
 import { type Binding, binding, isSecureUrl, type Issuer } from '../../wire/issuers.ts'
 
@@ -28,12 +28,12 @@ export function bindingId({ name, url }: Issuer, each: Binding): string {
 }
 
 /** The issuer whose identities a user of this name could be mistaken for. */
-export function issuerOfName({ issuers = [] }: RightsTable, user: string): Issuer | undefined {
+export function issuerOfName({ issuers = [] }: AccessTable, user: string): Issuer | undefined {
   return issuers.find(({ name }) => user.startsWith(`${name}#`))
 }
 
 /** Returns the issuers after a change, or a refusal. The caller checks the role of a binding. */
-export function issuersAfter(table: RightsTable, { action, issuer }: RightsChange): Issuer[] | ErrorDetail {
+export function issuersAfter(table: AccessTable, { action, issuer }: AccessChange): Issuer[] | ErrorDetail {
   if (issuer === undefined) return invalid(`${action} requires an issuer`)
   const { issuers = [] } = table
   const existing = issuers.find(({ name }) => name === issuer.name)
@@ -80,7 +80,7 @@ function conflictOf(
   issuer: Issuer,
   existing: Issuer | undefined,
   others: readonly Issuer[],
-  table: RightsTable,
+  table: AccessTable,
 ): string | undefined {
   if (existing !== undefined && existing.url !== issuer.url)
     return `the bindings of ${existing.name} are for ${existing.url}: delete the issuer first, or choose another name`

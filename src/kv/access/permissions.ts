@@ -1,6 +1,6 @@
 import { type KeyRange, keyAfter } from '../../wire/range.ts'
 import type { Step, Transaction, Operation } from '../../wire/types.ts'
-import type { Identity } from './identity.ts'
+import type { CallerIdentity } from './identity.ts'
 
 /** The permissions that a request requires. */
 export interface RequiredPermissions {
@@ -21,7 +21,7 @@ export function rangeOf(key: Uint8Array): KeyRange {
 }
 
 /** True if the operation sets the user's own password. */
-export function isOwnPassword(operation: Operation, user: Identity): boolean {
+export function isOwnPassword(operation: Operation, user: CallerIdentity): boolean {
   return operation.type === 'rights' && operation.action === 'setPassword' && operation.user === user
 }
 

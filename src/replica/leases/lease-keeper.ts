@@ -16,7 +16,7 @@ import { ExpiryQueue } from './expiry-queue.ts'
 import { ownEntry, type PendingRead, type PendingWrite } from '../pending.ts'
 import { tooBusy } from '../refusals.ts'
 import type { CurrentState } from '../state/current-state.ts'
-import type { Identity } from '../../kv/access/identity.ts'
+import type { CallerIdentity } from '../../kv/access/identity.ts'
 
 /**
  * How often the leader checks for new and expired leases, in milliseconds. A lease can outlive its TTL by up to twice
@@ -185,7 +185,7 @@ export class LeaseKeeper {
     let isPossible = this.#isReadyLeader()
     for (const { changesPermissions, kind, operation } of unapplied) {
       if (operation?.type === 'revokeLease') revoked.add(operation.lease)
-      if (changesPermissions === true || kind === EntryKind.Mirroring) isPossible = false
+      if (changesPermissions === true || kind === EntryKind.ArchiveOrStandby) isPossible = false
     }
     return (query) =>
       isPossible && query.leases.every((id) => leases.find(id)?.isOwn === false && !revoked.has(id))
@@ -207,7 +207,7 @@ export class LeaseKeeper {
   #refusalOf(
     { keys, renew, leases, etcdRules }: LeaseQuery,
     found: readonly (HeldLease | undefined)[],
-    user: Identity,
+    user: CallerIdentity,
   ): ErrorDetail | undefined {
     const { machine } = this.#deps.state
     const { accessControl } = machine

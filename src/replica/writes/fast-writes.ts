@@ -14,7 +14,7 @@ import { keyString } from '../../wire/transaction.ts'
 import type { ReadRequest } from '../../wire/reads.ts'
 import type { PendingWrite } from '../pending.ts'
 import type { CurrentState } from '../state/current-state.ts'
-import { type Identity, storedFormOf } from '../../kv/access/identity.ts'
+import { type CallerIdentity, storedFormOf } from '../../kv/access/identity.ts'
 import type { ReplicaEvents } from '../events.ts'
 
 export interface FastWritesDeps {
@@ -116,7 +116,7 @@ export class FastWrites implements CoreHeldWrites {
   // ---- as a follower ----
 
   /** Holds a write for the leader. `done` is called once the write is on disk, or immediately if it is not held. */
-  hold(write: FastWrite, user: Identity, done: HoldListener): void {
+  hold(write: FastWrite, user: CallerIdentity, done: HoldListener): void {
     const isFollower = this.#status?.role === 'follower'
     const holding = isFollower && this.#mayWrite(user, write) ? this.#currentHolding() : undefined
     if (holding !== undefined && this.#followerWrites.take(write, holding.term, this.#deps.clock.now())) {
@@ -222,7 +222,7 @@ export class FastWrites implements CoreHeldWrites {
     return this.#holding
   }
 
-  #mayWrite(user: Identity, { keys }: FastWrite): boolean {
+  #mayWrite(user: CallerIdentity, { keys }: FastWrite): boolean {
     const { machine } = this.#deps.state
     // Whether a write fits its quota depends on its position in the log.
     if (machine.hasQuota(keys)) return false

@@ -2,9 +2,9 @@ import { AccessControl, ROOT } from '../../kv/access/access-control.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 import { applyAccessChange } from '../../kv/access/changes.ts'
 import type { StateMachine } from '../../kv/types.ts'
-import type { RightsChange, User } from '../../wire/access-control.ts'
+import type { AccessChange, User } from '../../wire/access-control.ts'
 import { type ErrorDetail, invalid, refusal } from '../../wire/error-detail.ts'
-import type { Identity } from '../../kv/access/identity.ts'
+import type { CallerIdentity } from '../../kv/access/identity.ts'
 
 // Without client certificates, an administrator can log in only with a password: a token is signed with the password's
 // hash, and ends with it. Whether certificates are accepted is a setting of each node, so the state machine cannot
@@ -18,10 +18,10 @@ import type { Identity } from '../../kv/access/identity.ts'
  *   the log may still hold changes of an earlier leader.
  */
 export function lockoutRefusal(
-  change: RightsChange,
-  user: Identity,
+  change: AccessChange,
+  user: CallerIdentity,
   { accessControl, featureLevel }: Pick<StateMachine, 'featureLevel' | 'accessControl'>,
-  pending: (() => readonly RightsChange[]) | undefined,
+  pending: (() => readonly AccessChange[]) | undefined,
 ): ErrorDetail | undefined {
   const isEnable = change.action === 'enable'
   if (change.force === true || !(isEnable || endsAdminLogin(change))) return undefined
@@ -52,7 +52,7 @@ export function lockoutRefusal(
   )
 }
 
-function endsAdminLogin({ action, role, password }: RightsChange): boolean {
+function endsAdminLogin({ action, role, password }: AccessChange): boolean {
   return (
     action === 'deleteUser' ||
     (action === 'revokeRole' && role === ROOT) ||

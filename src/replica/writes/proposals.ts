@@ -1,7 +1,7 @@
 import { assert } from '../../raft/assert.ts'
 import { EntryKind, type LogEntry, type LogIndex } from '../../raft/types.ts'
 import type { ApplyResult } from '../../kv/types.ts'
-import type { RightsChange } from '../../wire/access-control.ts'
+import type { AccessChange } from '../../wire/access-control.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
 
@@ -142,7 +142,7 @@ export class Proposals {
   }
 
   /** The changes of users, roles and limits that are waiting. */
-  accessChanges(): RightsChange[] {
+  accessChanges(): AccessChange[] {
     return [...this.#inLog, ...this.#batch, ...this.#queued, ...this.#deferred].flatMap(({ operation }) =>
       operation?.type === 'rights' ? [operation] : [],
     )

@@ -2,7 +2,12 @@ import type { Logger } from 'pino'
 import type { Clock } from '../../clock.ts'
 import type { AccessControl } from '../../kv/access/access-control.ts'
 import { NAME } from '../../kv/access/changes.ts'
-import { externalIdentity, type FailedLogin, type Identity, refusedToken } from '../../kv/access/identity.ts'
+import {
+  externalIdentity,
+  type FailedLogin,
+  type CallerIdentity,
+  refusedToken,
+} from '../../kv/access/identity.ts'
 import { bindingId } from '../../kv/access/issuers.ts'
 import { type ClaimRule, claimsIn, type Issuer, MAX_TOKEN_LENGTH } from '../../wire/issuers.ts'
 import { IssuerKeys } from './issuer-keys.ts'
@@ -49,7 +54,7 @@ export class ExternalTokens {
   #keys = new Map<string, IssuerKeys>()
   /** These two are keyed by a hash of the token. */
   readonly #verdicts = new Map<string, Verdict>()
-  readonly #checks = new Map<string, Promise<Identity>>()
+  readonly #checks = new Map<string, Promise<CallerIdentity>>()
 
   constructor(source: { readonly accessControl: AccessControl }, clock: Clock, logger: Logger) {
     this.#source = source
@@ -67,7 +72,7 @@ export class ExternalTokens {
    * Returns undefined if the header has no JSON Web Token, and a promise while it is being checked. Right after that has
    * resolved, the result is synchronous.
    */
-  identityOf(authorization: string, hash: string): Identity | Promise<Identity> {
+  identityOf(authorization: string, hash: string): CallerIdentity | Promise<CallerIdentity> {
     this.#followSettings()
     const verdict = this.#verdicts.get(hash)
     const isCurrent =
@@ -122,7 +127,7 @@ export class ExternalTokens {
     return { source, keys, untilMs, identity: failure ?? '', issuers: undefined }
   }
 
-  #identityFrom(verdict: Verdict, authorization: string): Identity {
+  #identityFrom(verdict: Verdict, authorization: string): CallerIdentity {
     if (verdict.issuers === this.#issuers || typeof verdict.identity !== 'string') return verdict.identity
     const claims = claimsIn(bearerOf(authorization))!
     const issuer = this.#issuers!.find(({ name }) => name === verdict.source.issuer.name)!

@@ -7,7 +7,7 @@ import type { Caller } from '../../rpc/message-stream.ts'
 import { type ErrorDetail, refusalFor } from '../../wire/error-detail.ts'
 import { DEFAULT_SUBJECT, type RateLimit } from '../../wire/limits.ts'
 import { Account, REFUSAL_MS } from './account.ts'
-import { type Identity, nameOf } from '../../kv/access/identity.ts'
+import { type CallerIdentity, nameOf } from '../../kv/access/identity.ts'
 import { RECENT_MS } from '../../overview.ts'
 
 /** Beyond this, the least recently active subject starts over with full buckets. */
@@ -66,7 +66,7 @@ export class RateLimiter {
    * Returns the up-to-date account of a caller, or undefined if no limit applies. With access control on, a caller
    * that has not logged in gets the default limit for its address, so it cannot use up the limit of a user.
    */
-  accountOf({ address, forwarded }: Caller, user: Identity): Account | undefined {
+  accountOf({ address, forwarded }: Caller, user: CallerIdentity): Account | undefined {
     if (!this.isActive || forwarded === true || address === undefined) return undefined
     this.#refresh()
     const accessControl = this.#accessControl!
@@ -90,7 +90,7 @@ export class RateLimiter {
   }
 
   /** True if the caller may change limits. */
-  isOperator({ isLocal }: Caller, user: Identity): boolean {
+  isOperator({ isLocal }: Caller, user: CallerIdentity): boolean {
     const { accessControl } = this.#deps.replica
     return accessControl.enabled ? accessControl.refusalOf(user, ADMIN_ONLY) === undefined : isLocal === true
   }
@@ -136,7 +136,7 @@ export class RateLimiter {
    *
    * @param keepWaiting called after each delay, at least every two seconds. Returns false if the client has left.
    */
-  async admitWatch(caller: Caller, user: Identity, keepWaiting: () => boolean): Promise<void> {
+  async admitWatch(caller: Caller, user: CallerIdentity, keepWaiting: () => boolean): Promise<void> {
     for (let isFirst = true; isFirst || keepWaiting(); isFirst = false) {
       const account = this.accountOf(caller, user)
       if (account === undefined) return

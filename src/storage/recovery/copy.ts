@@ -2,7 +2,7 @@ import type { Clock } from '../../clock.ts'
 import { WrongDirectoryError } from '../../errors.ts'
 import { KvStateMachine } from '../../kv/state-machine.ts'
 import type { BackupHead } from '../../wire/cluster.ts'
-import type { ArchiveAndStandby } from '../../wire/mirroring.ts'
+import type { ArchiveAndStandby } from '../../wire/archive-and-standby.ts'
 import type { Disk } from '../disk.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'
 import type { NodeDisk } from '../node-disk.ts'
@@ -108,7 +108,11 @@ async function readCopy<T>(
  * Returns the archive and standby settings as of the end of a directory's log. Writes nothing: the entries after the
  * last checkpoint are applied in memory.
  */
-export async function latestMirroring(disk: Disk, clock: Clock, log: IntactLog): Promise<ArchiveAndStandby> {
+export async function latestArchiveAndStandby(
+  disk: Disk,
+  clock: Clock,
+  log: IntactLog,
+): Promise<ArchiveAndStandby> {
   const store = new LevelStateStore({
     disk,
     name: log.recovered.stateDirectory,

@@ -5,7 +5,7 @@ import { LOG_START, type LogPosition, type NodeId } from '../../raft/types.ts'
 import { checkAnchor, LOG, LOG_OPTIONS } from '../data-directory.ts'
 import { damaged } from '../disk-failure.ts'
 import type { Database, Disk } from '../disk.ts'
-import { randomIncarnation, inspectIdentity, type Identity } from '../identity.ts'
+import { randomIncarnation, inspectIdentity, type DirectoryIdentity } from '../identity.ts'
 import { LevelLogStore } from '../log/level-log-store.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'
 import { readState } from '../log/log-records.ts'
@@ -24,7 +24,7 @@ export type DamagedPart = 'promises' | 'state'
 /** The result of examining a data directory. Close it when it is no longer needed. */
 export interface Examination {
   /** Undefined if it is missing or corrupt. */
-  readonly identity: Identity | undefined
+  readonly identity: DirectoryIdentity | undefined
   /** Undefined if nothing is damaged. */
   readonly damage: { readonly part: DamagedPart; readonly error: DamagedDataError } | undefined
   /** Nodes that may have writes this directory lacks, because it is an older copy and the cluster continued with it. */
@@ -57,7 +57,7 @@ export async function examine(disk: Disk, clock: Clock, options = { former: fals
   const close = async (): Promise<void> => {
     for (const resource of opened.splice(0)) await resource.close()
   }
-  let identity: Identity | undefined
+  let identity: DirectoryIdentity | undefined
   try {
     identity = await inspectIdentity(disk, options)
     const database = await disk.openDatabase(LOG, { ...LOG_OPTIONS, createIfMissing: false })

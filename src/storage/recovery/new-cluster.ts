@@ -2,13 +2,13 @@ import { randomBytes as systemRandomBytes } from 'node:crypto'
 import { type Clock, timeOfDay } from '../../clock.ts'
 import { WrongDirectoryError } from '../../errors.ts'
 import { revisionOfNow } from '../../kv/succession.ts'
-import { newArchiveDirName } from '../../wire/mirroring.ts'
+import { newArchiveDirName } from '../../wire/archive-and-standby.ts'
 import {
   randomIncarnation as systemIncarnation,
   singleNodeIdentity,
   writeFormerIdentity,
   writeIdentity,
-  type Identity,
+  type DirectoryIdentity,
 } from '../identity.ts'
 import { inheritState, type InheritedState, type InheritOptions } from '../state/inherited-state.ts'
 import { PeersFile } from '../peers-file.ts'
@@ -20,7 +20,7 @@ import type { IntactLog } from './rebuild.ts'
 
 /** The surviving directory's contents, and what to change in them. */
 export interface Survivor extends Pick<InheritOptions, 'rootPassword'> {
-  readonly identity: Identity
+  readonly identity: DirectoryIdentity
   readonly log: IntactLog
 }
 

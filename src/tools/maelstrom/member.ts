@@ -139,7 +139,7 @@ async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): 
       leftBehind: [],
       rememberLeftBehind: async () => {},
       admittedAt: undefined,
-      rememberAdmission: async () => {},
+      rememberAcceptance: async () => {},
     },
     // Maelstrom nodes have no addresses.
     address: { address: undefined, remember: async () => {} },

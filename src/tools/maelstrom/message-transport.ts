@@ -23,9 +23,9 @@ interface MessageTransportOptions {
 }
 
 /**
- * The peer incarnation whose messages are accepted. None are accepted while admission is pending or after a refusal.
+ * The peer incarnation whose messages are accepted. None are accepted while the check of the peer is pending or after a refusal.
  */
-interface Admission {
+interface PeerCheck {
   readonly incarnation: number
   admitted: boolean
 }
@@ -36,7 +36,7 @@ interface Admission {
  */
 export class MessageTransport implements Transport {
   readonly #options: MessageTransportOptions
-  readonly #admissions = new Map<NodeId, Admission>()
+  readonly #peerChecks = new Map<NodeId, PeerCheck>()
   #handler: TransportHandler | undefined
 
   constructor(options: MessageTransportOptions) {
@@ -76,15 +76,15 @@ export class MessageTransport implements Transport {
     const handler = this.#handler
     if (handler === undefined || !this.#options.peers.includes(from)) return
     if (typeof incarnation !== 'number' || typeof frame !== 'string') return
-    const admission = this.#admissions.get(from)
-    if (admission?.incarnation !== incarnation) this.#admit(handler, from, incarnation, frame)
-    else if (admission.admitted) this.#deliver(handler, from, frame)
+    const check = this.#peerChecks.get(from)
+    if (check?.incarnation !== incarnation) this.#admit(handler, from, incarnation, frame)
+    else if (check.admitted) this.#deliver(handler, from, frame)
   }
 
   /** Admits a sender, then handles its first frame. Frames that arrive in the meantime are dropped. */
   #admit(handler: TransportHandler, id: NodeId, incarnation: number, frame: string): void {
-    const admission: Admission = { incarnation, admitted: false }
-    this.#admissions.set(id, admission)
+    const check: PeerCheck = { incarnation, admitted: false }
+    this.#peerChecks.set(id, check)
     const peer: Peer = {
       id,
       incarnation,
@@ -102,7 +102,7 @@ export class MessageTransport implements Transport {
           handler.disconnected(id, refusal.reason, true)
           return
         }
-        admission.admitted = true
+        check.admitted = true
         handler.connected(peer)
         this.#deliver(handler, id, frame)
       },

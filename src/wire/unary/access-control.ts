@@ -1,11 +1,11 @@
 import { type Codec, message, string, uint } from '../codec.ts'
-import { rightsChange } from '../access-control.ts'
+import { accessChange } from '../access-control.ts'
 import { commandOf, type CommandOf, NO_SESSION } from './header.ts'
 
-/** A RightsChange. It needs no session, because a retry at worst returns an error. */
+/** A AccessChange. It needs no session, because a retry at worst returns an error. */
 export const changeRightsRequest: Codec<CommandOf<'rights'>> = Object.freeze({
-  encode: ({ operation }: CommandOf<'rights'>) => rightsChange.encode(operation),
-  decode: (bytes: Uint8Array) => commandOf(NO_SESSION, { type: 'rights', ...rightsChange.decode(bytes) }),
+  encode: ({ operation }: CommandOf<'rights'>) => accessChange.encode(operation),
+  decode: (bytes: Uint8Array) => commandOf(NO_SESSION, { type: 'rights', ...accessChange.decode(bytes) }),
 })
 
 /** An empty message. */

@@ -15,7 +15,7 @@ import {
   type ErrorDetail,
 } from '../../../src/wire/error-detail.ts'
 import { reasonFromMessage } from '../../../src/wire/legacy-reasons.ts'
-import type { RightsChange } from '../../../src/wire/access-control.ts'
+import type { AccessChange } from '../../../src/wire/access-control.ts'
 import type { Operation } from '../../../src/wire/types.ts'
 import { readAt, Replica } from '../../kv/support.ts'
 
@@ -64,7 +64,7 @@ function etcdErrorFor(detail: ErrorDetail): Expected {
 const key = Buffer.from('k')
 const permission = { from: key, to: Buffer.from('l'), read: true, write: true }
 
-function rightsAfter(changes: readonly Partial<RightsChange>[]): AccessControl | ErrorDetail {
+function rightsAfter(changes: readonly Partial<AccessChange>[]): AccessControl | ErrorDetail {
   const none = { action: '', user: '', role: '', password: Buffer.alloc(0), permission: null }
   let rights: AccessControl | ErrorDetail = AccessControl.NONE
   for (const change of changes) {
@@ -78,7 +78,7 @@ const addAnn = { action: 'addUser', user: 'ann' }
 const addRole = { action: 'addRole', role: 'editor' }
 
 /** Sequences of access control changes in which the last one is refused. */
-const RIGHTS: readonly (readonly [reason: ErrorReason, ...changes: Partial<RightsChange>[]])[] = [
+const RIGHTS: readonly (readonly [reason: ErrorReason, ...changes: Partial<AccessChange>[]])[] = [
   ['USER_NOT_FOUND', { action: 'deleteUser', user: 'ann' }],
   ['USER_EXISTS', addAnn, addAnn],
   ['ROLE_NOT_FOUND', { action: 'deleteRole', role: 'editor' }],

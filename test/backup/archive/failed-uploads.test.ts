@@ -60,7 +60,7 @@ async function start() {
     return promise
   }
   await clock.advance(3000)
-  await finish(replica.store.mirror({ type: 'setArchive', archive: SETTINGS }))
+  await finish(replica.store.changeArchiveOrStandby({ type: 'setArchive', archive: SETTINGS }))
 
   const target = new Target()
   const controller = new AbortController()

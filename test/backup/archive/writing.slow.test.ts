@@ -12,7 +12,7 @@ import { BalsaClient } from '../../../src/client/client.ts'
 import { unaryCall } from '../../../src/client/unary-call.ts'
 import { isLocalCall } from '../../../src/rpc/caller-headers.ts'
 import type { RevisionRecord } from '../../../src/wire/revision-record.ts'
-import { rightsTable } from '../../../src/wire/access-control.ts'
+import { accessTable } from '../../../src/wire/access-control.ts'
 import { setArchiveMethod } from '../../../src/wire/services.ts'
 import { fakeWorld } from '../../cli/support/fake-context.ts'
 import {
@@ -266,7 +266,7 @@ describe('archiving on a single node', () => {
     const as = (user: string, ...args: string[]) => run('--user', `${user}:long-password`, ...args)
     assert.match(await as('root', 'put', 'e', 'v'), /^0/)
     const records = await archived(client, from, from + 1)
-    assert.equal(rightsTable.decode(records.at(-2)!.rights!).users.length, 2)
+    assert.equal(accessTable.decode(records.at(-2)!.rights!).users.length, 2)
     assert.equal(records.at(-1)!.user, 'root')
     assert.match(await as('web', 'archive', 'stop'), /^[1-9].*needs the root role/)
     assert.match(await as('root', 'archive', 'stop'), new RegExp(`^0 Stopped.*ends at revision ${from + 1}`))

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test'
 import { BalsaClient } from '../../../src/client/client.ts'
 import { unaryCall } from '../../../src/client/unary-call.ts'
 import { archiveOf, followStatusOf } from '../../../src/overview.ts'
-import { rightsChange, toRightsChange } from '../../../src/wire/access-control.ts'
+import { accessChange, toAccessChange } from '../../../src/wire/access-control.ts'
 import { kvMethods } from '../../../src/wire/services.ts'
 import { allFeatures, LiveCluster, type Settings, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
@@ -111,11 +111,11 @@ describe('balsa quota', () => {
     const quota = { prefix: Buffer.from('a/'), maxBytes: 0, maxKeys: 1, mode: 'enforce' } as const
     const changeRights = {
       path: kvMethods.ChangeRights.path,
-      requestSerialize: rightsChange.encode,
+      requestSerialize: accessChange.encode,
       responseDeserialize: () => undefined,
     }
     await assert.rejects(
-      unaryCall(site.address, changeRights, toRightsChange({ action: 'setQuota', quota }), 30_000),
+      unaryCall(site.address, changeRights, toAccessChange({ action: 'setQuota', quota }), 30_000),
       {
         code: 'PERMISSION_DENIED',
       },

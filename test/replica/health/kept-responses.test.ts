@@ -40,7 +40,7 @@ describe('the responses that sessions keep', () => {
     for (let id = 1; id <= 100; id++) sessions.open(id, 0, undefined)
     const closed = Array.from({ length: 100 }, (_, i) => {
       const operation = { type: 'delete', key: bytes('k') } as const
-      const admission = sessions.admit({ session: i + 1, sequence: 1, firstUnacked: 1, operation }, 0)
+      const admission = sessions.checkSequence({ session: i + 1, sequence: 1, firstUnacked: 1, operation }, 0)
       assert.ok(admission.outcome === 'apply')
       sessions.close(i + 1, undefined)
       return new WeakRef(admission.session)

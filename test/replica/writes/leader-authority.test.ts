@@ -11,7 +11,7 @@ import type { PendingWrite } from '../../../src/replica/pending.ts'
 import { tooBusy } from '../../../src/replica/refusals.ts'
 import { ownEntries } from '../../../src/replica/writes/own-entries.ts'
 import { MIB } from '../../../src/units.ts'
-import type { RightsChange } from '../../../src/wire/access-control.ts'
+import type { AccessChange } from '../../../src/wire/access-control.ts'
 import {
   decodeSessionChange,
   encodeCommand,
@@ -23,7 +23,7 @@ import { NO_BYTES } from '../../../src/wire/protobuf.ts'
 import { bytes, Replica, succeeded } from '../../kv/support.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
-type Change = Partial<RightsChange> & Pick<RightsChange, 'action'>
+type Change = Partial<AccessChange> & Pick<AccessChange, 'action'>
 
 const ISSUER = { ...NO_ISSUER, name: 'sso', url: 'urn:sso', audience: 'balsa', jwks: '{"keys":[]}' }
 const BINDING = { role: 'root', claims: [{ name: 'sub', value: 'app', isPrefix: false }] }

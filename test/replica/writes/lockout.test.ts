@@ -3,14 +3,14 @@ import { describe, it } from 'node:test'
 import type { CommandResult } from '../../../src/kv/types.ts'
 import { EntryKind, LOG_START } from '../../../src/raft/types.ts'
 import { Store } from '../../../src/replica/store.ts'
-import { hashPassword, type RightsChange } from '../../../src/wire/access-control.ts'
+import { hashPassword, type AccessChange } from '../../../src/wire/access-control.ts'
 import { encodeCommand } from '../../../src/wire/command.ts'
 import { sealEntries } from '../../../src/wire/entry.ts'
 import type { ErrorDetail } from '../../../src/wire/error-detail.ts'
 import { commandOf, NO_SESSION } from '../../../src/wire/unary/header.ts'
 import { DriverFixture, TICK_MS } from '../support/driven.ts'
 
-type Change = Partial<RightsChange>
+type Change = Partial<AccessChange>
 
 const password = await hashPassword('secret')
 const NO_CHANGE = { action: '', user: '', role: '', password: new Uint8Array(), permission: null }

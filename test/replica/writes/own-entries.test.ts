@@ -54,7 +54,7 @@ describe('the cluster identity', () => {
     const state = { applied: { index: 0, term: 0 }, featureLevel: 0, archiveAndStandby: {}, lineage: {} }
     const kindsIn = (term: number) =>
       own({ role: 'leader', term, leader: 'n1' }, state as unknown as StateMachine).map(({ kind }) => kind)
-    const both = [EntryKind.FeatureLevel, EntryKind.Mirroring]
+    const both = [EntryKind.FeatureLevel, EntryKind.ArchiveOrStandby]
     assert.deepEqual(kindsIn(1), [])
     levels.common = Level.Identity
     assert.deepEqual([1, 1, 2].map(kindsIn), [both, [], both])

@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import type { SetArchiveRequest } from '../../../../src/wire/archive.ts'
-import type { ArchiveSettings } from '../../../../src/wire/mirroring.ts'
+import type { ArchiveSettings } from '../../../../src/wire/archive-and-standby.ts'
 import { identityOf, recipientOf, recipientsIn } from '../cipher.ts'
 import type { Cluster, Step } from '../cluster.ts'
 import { LOCATION } from '../target.ts'

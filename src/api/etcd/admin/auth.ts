@@ -3,7 +3,7 @@ import { Level } from '../../../kv/feature-level.ts'
 import { ADMIN_ONLY, ANY_USER } from '../../../kv/access/permissions.ts'
 import { ROOT } from '../../../kv/access/access-control.ts'
 import { NO_BYTES } from '../../../wire/protobuf.ts'
-import type { Permission, RightsChange, RightsTable } from '../../../wire/access-control.ts'
+import type { Permission, AccessChange, AccessTable } from '../../../wire/access-control.ts'
 import { RENEWABLE_TOKEN_TTL_MS, tokenFor } from '../../../wire/token.ts'
 import { errors } from '../errors.ts'
 import { hasCredentials } from '../store.ts'
@@ -26,7 +26,7 @@ interface NamedRequest {
   readonly name: string
 }
 
-const NO_CHANGE: RightsChange = Object.freeze({
+const NO_CHANGE: AccessChange = Object.freeze({
   action: '',
   user: '',
   role: '',
@@ -41,12 +41,12 @@ export function authMethods(
 ): Readonly<Record<string, MethodHandler>> {
   const { store } = node
 
-  async function change(caller: Caller, action: string, fields: Partial<RightsChange> = {}): Promise<object> {
+  async function change(caller: Caller, action: string, fields: Partial<AccessChange> = {}): Promise<object> {
     await store.write({ type: 'rights', ...NO_CHANGE, action, ...fields }, caller)
     return { header: node.header() }
   }
 
-  async function readAccessControl(caller: Caller): Promise<RightsTable> {
+  async function readAccessControl(caller: Caller): Promise<AccessTable> {
     const request = { keys: [], rights: true, consistency: 'linearizable', revision: 0 } as const
     return (await store.read(request, caller)).rest!.rights!
   }

@@ -15,7 +15,7 @@ import type { Caller } from '../../../rpc/message-stream.ts'
 import type { EventFormat } from '../../../watch/events.ts'
 import type { WatchSink } from '../../../watch/watches.ts'
 import type { WatchEvent } from '../../../wire/watch.ts'
-import type { Identity } from '../../../kv/access/identity.ts'
+import type { CallerIdentity } from '../../../kv/access/identity.ts'
 
 /** TTL of the lease granted to a client that supplies none, in milliseconds. The client must keep it alive. */
 const DEFAULT_LEASE_TTL_MS = 60_000
@@ -61,9 +61,9 @@ export class BlockingCaller implements Caller {
   readonly account: Caller['account']
   readonly span: Caller['span']
   readonly signal: AbortSignal
-  readonly user: Identity
+  readonly user: CallerIdentity
 
-  private constructor(caller: Caller, signal: AbortSignal, user: Identity) {
+  private constructor(caller: Caller, signal: AbortSignal, user: CallerIdentity) {
     this.peerName = caller.peerName
     this.authorization = caller.authorization
     this.address = caller.address
@@ -274,7 +274,7 @@ export async function* changesOf(
   { replica }: EtcdNode,
   range: KeyRange,
   revision: number,
-  { user, signal }: { readonly user: Identity; readonly signal: AbortSignal },
+  { user, signal }: { readonly user: CallerIdentity; readonly signal: AbortSignal },
 ): AsyncGenerator<WatchEvent> {
   let events: WatchEvent[] = []
   let failure: Error | undefined

@@ -31,7 +31,7 @@ export function cursorAt({ node }: ReadJob, query: RangeQuery, revision: number)
   return { query, revision, isStale: node.replica.machine.revision >= revision }
 }
 
-/** Reads a range in pages, all at the same revision. A job that turns out to be large waits for admission. */
+/** Reads a range in pages, all at the same revision. A job that turns out to be large waits for a slot in the response budget. */
 export async function* readPages<Entries>(
   job: ReadJob,
   start: Cursor,
@@ -39,10 +39,10 @@ export async function* readPages<Entries>(
   pageBytes = PAGE_BYTES,
 ): AsyncGenerator<Page<Entries>> {
   for (let cursor: Cursor | undefined = start; cursor !== undefined;) {
-    if (job.readBytes > job.node.budget.smallBytes) await job.admit()
+    if (job.readBytes > job.node.budget.smallBytes) await job.acquireSlot()
     const page: Page<Entries> | undefined = await readPage(job, cursor, translate, pageBytes)
     if (page === undefined) {
-      await job.admit()
+      await job.acquireSlot()
       continue
     }
     yield page

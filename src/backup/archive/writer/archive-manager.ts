@@ -3,7 +3,7 @@ import type { Replica } from '../../../replica/replica.ts'
 import { whileLeader } from '../../../replica/while-leader.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../../../wire/archive.ts'
 import { type ErrorDetail, invalid, refusalFor } from '../../../wire/error-detail.ts'
-import type { ArchiveSettings } from '../../../wire/mirroring.ts'
+import type { ArchiveSettings } from '../../../wire/archive-and-standby.ts'
 import type { Archiver, ArchiverDeps } from './archiver.ts'
 import { JournalFile, type JournalPage, type JournalStore } from './journal-file.ts'
 import { Journal } from './journal.ts'
@@ -76,7 +76,7 @@ export class ArchiveManager {
     replica.events.archiveAndStandby.subscribe(() => {
       const isSnapshot = machine !== replica.machine
       machine = replica.machine
-      this.#mirroringChanged(isSnapshot)
+      this.#archiveAndStandbyChanged(isSnapshot)
     })
     whileLeader(
       replica,
@@ -179,7 +179,7 @@ export class ArchiveManager {
     archive: ArchiveSettings | undefined,
     response: ArchiveStatus,
   ): Promise<ArchiveStatus | ErrorDetail> {
-    const result = await this.#deps.replica.store.mirror({ type: 'setArchive', archive })
+    const result = await this.#deps.replica.store.changeArchiveOrStandby({ type: 'setArchive', archive })
     if ('code' in result) return result
     this.#deps.logger.info({ archive }, archive ? 'archiving enabled' : 'archiving disabled')
     return response
@@ -189,7 +189,7 @@ export class ArchiveManager {
     return this.#deps.replica.machine.archiveAndStandby.archive
   }
 
-  #mirroringChanged(isSnapshot: boolean): void {
+  #archiveAndStandbyChanged(isSnapshot: boolean): void {
     if (this.#setting !== undefined) {
       // A node that learns of the archive from a snapshot has missed its beginning, like one that lost its pages.
       if (this.#disable === undefined) this.#enable(isSnapshot ? [] : undefined)

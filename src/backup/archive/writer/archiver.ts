@@ -4,7 +4,11 @@ import { DamagedDataError, UnavailableError } from '../../../errors.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import type { Cipher } from '../../encryption.ts'
 import type { ArchiveStatus } from '../../../wire/archive.ts'
-import { type ArchiveSettings, type ArchiveAndStandby, newArchiveDirName } from '../../../wire/mirroring.ts'
+import {
+  type ArchiveSettings,
+  type ArchiveAndStandby,
+  newArchiveDirName,
+} from '../../../wire/archive-and-standby.ts'
 import type { RevisionRecord } from '../../../wire/revision-record.ts'
 import { Archive } from '../archive.ts'
 import { type Catalog, spansOf } from '../catalog.ts'
@@ -211,7 +215,10 @@ export class Archiver {
     const { author, logger, replica } = this.#deps
     this.#signal.throwIfAborted()
     const folder = newArchiveDirName(author.clusterName, this.#now, replica.randomBytes(4))
-    const result = await replica.store.mirror({ type: 'setArchive', archive: { ...this.#settings, folder } })
+    const result = await replica.store.changeArchiveOrStandby({
+      type: 'setArchive',
+      archive: { ...this.#settings, folder },
+    })
     const message = `cannot continue archiving to ${this.#settings.folder}, because ${conflict}`
     if (!('code' in result)) logger.error({ folder }, `${message}; switching to a new directory`)
     throw new UnavailableError(message)
@@ -228,7 +235,8 @@ export class Archiver {
     const { trimmed, hasOlder } = machine.archiveAndStandby.events
     if (this.#broken !== undefined || this.#losses > 0 || this.#signal.aborted) return
     // If the entry is lost, the next round proposes it again.
-    if (hasOlder ? hadOlder : sequence > trimmed) void store.mirror({ type: 'archived', sequence })
+    if (hasOlder ? hadOlder : sequence > trimmed)
+      void store.changeArchiveOrStandby({ type: 'archived', sequence })
   }
 
   /** Some changes or events are no longer available, so archiving can only continue from a new base. */

@@ -2,7 +2,7 @@ import { isAbsolute, resolve, sep } from 'node:path'
 import { waitAtMost, timeOfDay } from '../../../clock.ts'
 import { InvalidArgumentError, UnavailableError } from '../../../errors.ts'
 import type { ArchiveStatus } from '../../../wire/archive.ts'
-import { type ArchiveSettings, newArchiveDirName } from '../../../wire/mirroring.ts'
+import { type ArchiveSettings, newArchiveDirName } from '../../../wire/archive-and-standby.ts'
 import type { ObjectStore } from '../stores/object-store.ts'
 import type { ArchiverDeps } from './archiver.ts'
 

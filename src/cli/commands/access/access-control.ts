@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { Rights, RightsChange, RolePermission } from '../../../client/access-control.ts'
+import type { AccessControl, AccessControlChange, RolePermission } from '../../../client/access-control.ts'
 import type { Range } from '../../../client/scan.ts'
 import { PermissionDeniedError } from '../../../errors.ts'
 import { type CliContext, type Invocation, write } from '../../context.ts'
@@ -221,7 +221,7 @@ interface Flags {
 function setChangeAction(
   command: Command,
   invocation: Invocation,
-  changeOf: (args: readonly string[], flags: Flags) => RightsChange | Promise<RightsChange>,
+  changeOf: (args: readonly string[], flags: Flags) => AccessControlChange | Promise<AccessControlChange>,
 ): void {
   command.action(async () => {
     const args = command.processedArgs as string[]
@@ -244,7 +244,7 @@ function setChangeAction(
 function setListAction(
   command: Command,
   invocation: Invocation,
-  format: (accessControl: Rights) => string,
+  format: (accessControl: AccessControl) => string,
 ): void {
   const show = async (call: Call): Promise<number> => {
     const accessControl = await call.client.rights({ timeoutMs: call.options.timeoutMs })

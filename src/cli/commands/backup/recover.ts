@@ -4,7 +4,7 @@ import { type Command, Option } from 'commander'
 import { hashPassword } from '../../../client/access-control.ts'
 import { systemClock } from '../../../clock.ts'
 import { DamagedError } from '../../../errors.ts'
-import type { Identity } from '../../../storage/identity.ts'
+import type { DirectoryIdentity } from '../../../storage/identity.ts'
 import type { NodeDisk } from '../../../storage/node-disk.ts'
 import type { Examination } from '../../../storage/recovery/examination.ts'
 import type { IntactLog } from '../../../storage/recovery/rebuild.ts'
@@ -281,7 +281,7 @@ async function handleDamagedState(
 
 async function fetchStateFromPeer(
   disk: NodeDisk,
-  identity: Identity,
+  identity: DirectoryIdentity,
   log: IntactLog,
   options: GlobalOptions,
   context: RecoverContext,
@@ -343,8 +343,8 @@ async function forceNewCluster(
   { identity, log, verdict }: Examination,
   flags: RecoverFlags,
 ): Promise<Report> {
-  const { latestMirroring } = await import('../../../storage/recovery/copy.ts')
-  const archiveAndStandby = await latestMirroring(disk, systemClock({ keepAlive: true }), log!)
+  const { latestArchiveAndStandby } = await import('../../../storage/recovery/copy.ts')
+  const archiveAndStandby = await latestArchiveAndStandby(disk, systemClock({ keepAlive: true }), log!)
   const incomplete = incompleteWarning(archiveAndStandby, 'It')
   const { following } = archiveAndStandby
   const { index, term } = log!.recovered.last
@@ -401,7 +401,7 @@ async function forceNewCluster(
 /** The report fields that identify the directory and its node. */
 function identityFields(
   directory: string,
-  identity: Identity | undefined,
+  identity: DirectoryIdentity | undefined,
 ): Pick<Report, 'directory' | 'node'> {
   return { directory, node: identity?.nodeId ?? null }
 }

@@ -283,14 +283,14 @@ async function fromEtcd(
   context: CliContext,
   signal: AbortSignal,
 ): Promise<RestoreSource> {
-  const [{ readEtcdSnapshot }, { importAccessControl: importRights }] = await loadEtcdModules()
+  const [{ readEtcdSnapshot }, { importAccessControl: importAccessControl }] = await loadEtcdModules()
   const reportTo = (progress: Progress) => (bytes: number) => {
     signal.throwIfAborted()
     progress.update(bytes)
   }
   using checking = showProgress(context.stderr, 'Checking', (await handle.stat()).size)
   const snapshot = await readEtcdSnapshot(handle, name, reportTo(checking))
-  const accessControl = await importRights(snapshot, rootPassword)
+  const accessControl = await importAccessControl(snapshot, rootPassword)
   return {
     size: snapshot.bytes,
     async restore(cluster, progress) {

@@ -49,7 +49,7 @@ export function ClientsPage({ session }: PageProps) {
     cell: (client) => <Untrusted text={client.user || '-'} />,
   }
   const columns: Column<ClientInfo>[] = [
-    { title: 'Client', kind: 'main', sort: sortBy('name'), cell: (client) => <Identity client={client} /> },
+    { title: 'Client', kind: 'main', sort: sortBy('name'), cell: (client) => <ClientName client={client} /> },
     ...(session.access === 'open' ? [] : [user]),
     { title: 'Node', sort: sortBy('node'), cell: ({ node }) => node },
     {
@@ -146,7 +146,7 @@ export function ClientsPage({ session }: PageProps) {
   )
 }
 
-function Identity({ client: { id, name, address, api, closed } }: { readonly client: ClientInfo }) {
+function ClientName({ client: { id, name, address, api, closed } }: { readonly client: ClientInfo }) {
   return (
     <>
       <strong title={name}>

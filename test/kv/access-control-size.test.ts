@@ -4,9 +4,9 @@ import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { applyAccessChange } from '../../src/kv/access/changes.ts'
 import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { NO_BYTES } from '../../src/wire/protobuf.ts'
-import type { RightsChange } from '../../src/wire/access-control.ts'
+import type { AccessChange } from '../../src/wire/access-control.ts'
 
-function after(accessControl: AccessControl, change: Partial<RightsChange>): AccessControl {
+function after(accessControl: AccessControl, change: Partial<AccessChange>): AccessControl {
   const whole = { action: '', user: '', role: '', password: NO_BYTES, permission: null, ...change }
   const next = applyAccessChange(accessControl, whole, NEWEST_LEVEL)
   return next instanceof AccessControl ? next : accessControl

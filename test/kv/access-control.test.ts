@@ -12,16 +12,16 @@ import { EntryKind } from '../../src/raft/types.ts'
 import { encodeCommand, encodeSessionChange, withUser } from '../../src/wire/command.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 import { encodeRecovery } from '../../src/wire/fast-writes.ts'
-import type { RightsChange } from '../../src/wire/access-control.ts'
+import type { AccessChange } from '../../src/wire/access-control.ts'
 import { bytes, put, refusal, Replica, succeeded } from './support.ts'
 
-const NONE: RightsChange = {
+const NONE: AccessChange = {
   ...{ action: '', user: '', role: '', password: Buffer.alloc(0) },
   permission: null,
 }
 
 /** The access control state after some changes. Fails if one is refused. */
-function after(...changes: Partial<RightsChange>[]): AccessControl {
+function after(...changes: Partial<AccessChange>[]): AccessControl {
   return changes.reduce<AccessControl>((accessControl, change) => {
     const next = applyAccessChange(accessControl, { ...NONE, ...change }, NEWEST_LEVEL)
     assert.ok(next instanceof AccessControl, JSON.stringify(next))

@@ -99,8 +99,8 @@ export const NO_ARCHIVE_OR_STANDBY: ArchiveAndStandby = Object.freeze({
   events: Object.freeze({ count: 0, bytes: 0, trimmed: 0, trimmedBytes: 0, hasOlder: false }),
 })
 
-/** The data of a log entry of kind MIRRORING. Only nodes propose these. */
-export type MirroringChange =
+/** The data of a log entry of kind ArchiveOrStandby. Only nodes propose these. */
+export type ArchiveOrStandbyChange =
   | { readonly type: 'setArchive'; readonly archive: ArchiveSettings | undefined }
   /** Applies whole revisions, skipping those that the store already has. */
   | { readonly type: 'replay'; readonly records: readonly RevisionRecord[] }
@@ -127,7 +127,7 @@ export type MirroringChange =
   | { readonly type: 'quotas'; readonly quotas: readonly Quota[] }
 
 /** Selects a change by its type. */
-export type MirroringChangeOf<Type> = Extract<MirroringChange, { readonly type: Type }>
+export type ArchiveOrStandbyChangeOf<Type> = Extract<ArchiveOrStandbyChange, { readonly type: Type }>
 
 const { First, EtcdRules, Identity } = Level
 
@@ -162,7 +162,7 @@ const eventRange = message<EventRange>({
   hasOlder: [5, bool],
 })
 
-export const mirroringState: MessageType<ArchiveAndStandby> = message<ArchiveAndStandby>({
+export const archiveAndStandbyState: MessageType<ArchiveAndStandby> = message<ArchiveAndStandby>({
   archive: [1, optional(archive)],
   following: [
     2,
@@ -187,19 +187,19 @@ const entry = leveled<KeyEntry>({
   lease: [6, leaseId, First],
 })
 
-const setArchive = leveled<MirroringChangeOf<'setArchive'>>({
+const setArchive = leveled<ArchiveOrStandbyChangeOf<'setArchive'>>({
   type: 'setArchive',
   archive: [1, optional(archive), First],
 })
 
-const replay = leveled<MirroringChangeOf<'replay'>>({
+const replay = leveled<ArchiveOrStandbyChangeOf<'replay'>>({
   type: 'replay',
   records: [1, list(revisionRecord, 'records', noItemLimit), First],
 })
 
-const follow = leveled<MirroringChangeOf<'follow'>>({ type: 'follow', ...FOLLOW })
+const follow = leveled<ArchiveOrStandbyChangeOf<'follow'>>({ type: 'follow', ...FOLLOW })
 
-const copy = leveled<MirroringChangeOf<'copy'>>({
+const copy = leveled<ArchiveOrStandbyChangeOf<'copy'>>({
   type: 'copy',
   revision: [1, uint, First],
   entries: [2, list(entry, 'entries', noItemLimit), First],
@@ -208,32 +208,35 @@ const copy = leveled<MirroringChangeOf<'copy'>>({
   isLast: [5, bool, First],
 })
 
-const promote = leveled<MirroringChangeOf<'promote'>>({
+const promote = leveled<ArchiveOrStandbyChangeOf<'promote'>>({
   type: 'promote',
   firstRevision: [1, uint, First],
   force: [2, bool, First],
 })
 
-const identify = leveled<MirroringChangeOf<'identify'>>({
+const identify = leveled<ArchiveOrStandbyChangeOf<'identify'>>({
   type: 'identify',
   identity: [1, ownBytes, First],
   clockRevision: [2, uint, First],
 })
 
-const stop = leveled<MirroringChangeOf<'stop'>>({
+const stop = leveled<ArchiveOrStandbyChangeOf<'stop'>>({
   type: 'stop',
   source: [1, string, First],
   reason: [2, string, First],
 })
 
-const archived = leveled<MirroringChangeOf<'archived'>>({ type: 'archived', sequence: [1, uint, First] })
+const archived = leveled<ArchiveOrStandbyChangeOf<'archived'>>({
+  type: 'archived',
+  sequence: [1, uint, First],
+})
 
-const quotas = leveled<MirroringChangeOf<'quotas'>>({
+const quotas = leveled<ArchiveOrStandbyChangeOf<'quotas'>>({
   type: 'quotas',
   quotas: [1, list(quota, 'quotas'), First],
 })
 
-const changes = leveledOneOf<MirroringChange>(
+const changes = leveledOneOf<ArchiveOrStandbyChange>(
   {
     setArchive: [1, setArchive, EtcdRules],
     replay: [2, replay, EtcdRules],
@@ -245,10 +248,10 @@ const changes = leveledOneOf<MirroringChange>(
     archived: [8, archived, Identity],
     quotas: [9, quotas, Level.Limits],
   },
-  { needed: 'an entry has a missing or unknown mirroring change' },
+  { needed: 'an entry has a missing or unknown archive or standby change' },
 )
 
-export const mirroringChange: MessageType<MirroringChange> = union(changes)
+export const archiveOrStandbyChange: MessageType<ArchiveOrStandbyChange> = union(changes)
 
 /** Returns the feature level that a cluster needs for a change. */
-export const featureLevelOfMirroring: (change: MirroringChange) => number = changes.levelOf
+export const featureLevelOfArchiveOrStandby: (change: ArchiveOrStandbyChange) => number = changes.levelOf
