@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 
 const CORE = ['kv', 'wire', 'raft']
-const REPLICA = ['replica', 'watch', 'config', ...CORE]
+const REPLICA = ['replica', 'watch', 'config', 'health', ...CORE]
 const API = ['telemetry', 'requests', 'rpc', ...REPLICA]
 
 /** The directories that each directory of `src` may import, besides itself. */
@@ -11,13 +11,14 @@ export const LAYERS = {
   resources: [],
   wire: ['raft'],
   rpc: ['wire'],
+  health: ['wire'],
   kv: ['wire', 'raft'],
   watch: ['kv', 'wire'],
   config: CORE,
   storage: CORE,
   transport: ['rpc', 'wire', 'raft'],
-  client: ['rpc', 'wire'],
-  replica: ['transport', 'storage', 'config', 'watch', ...CORE],
+  client: ['health', 'rpc', 'wire'],
+  replica: ['transport', 'storage', 'config', 'watch', 'health', ...CORE],
   requests: ['transport', 'rpc', ...REPLICA],
   backup: ['replica', 'storage', ...CORE],
   telemetry: ['requests', 'transport', 'rpc', ...REPLICA],
@@ -29,11 +30,11 @@ export const LAYERS = {
   'tools/check': [],
   'tools/chaos': ['client', 'tools/check'],
   'tools/maelstrom': ['transport', 'storage', ...REPLICA],
-  cli: ['backup', 'client', 'server', 'config', 'storage', 'tools'],
+  cli: ['backup', 'client', 'server', 'config', 'health', 'storage', 'tools'],
 }
 
 const COMMON =
-  '^src/(errors|error-handler|clock|churn-map|fair-queue|scheduler|binary-search|units|system-errors|text|json|overview)\\.ts$'
+  '^src/(errors|error-handler|clock|churn-map|fair-queue|scheduler|binary-search|units|system-errors|text|json|format)\\.ts$'
 const RAFT = '^src/raft/'
 
 const { bin, exports } = JSON.parse(readFileSync(new URL('package.json', import.meta.url), 'utf8'))

@@ -3,7 +3,7 @@ import type { Clock } from '../clock.ts'
 import type { Replica } from '../replica/replica.ts'
 import { throttle } from '../transport/throttle.ts'
 import type { LimitMode, Quota } from '../wire/limits.ts'
-import { RECENT_MS } from '../overview.ts'
+import { RECENT_MS } from '../health/conditions.ts'
 
 /** The minimum time between two log lines about one quota, in milliseconds. */
 const LOG_INTERVAL_MS = 10_000

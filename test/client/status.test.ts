@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { clusterStatus } from '../../src/client/status.ts'
-import { conditionOf } from '../../src/overview.ts'
+import { conditionOf } from '../../src/health/problems.ts'
 import { ResourceExhaustedError, InvalidArgumentError } from '../../src/errors.ts'
 import { FakeCluster } from './support.ts'
 

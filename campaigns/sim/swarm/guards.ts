@@ -1,4 +1,4 @@
-import type { ConditionKind } from '../../../src/overview.ts'
+import type { ConditionKind } from '../../../src/health/conditions.ts'
 import type { ErrorDetail } from '../../../src/wire/error-detail.ts'
 import type { SimulatedNode } from '../node.ts'
 import type { World } from '../world.ts'

@@ -5,7 +5,8 @@ import type {
   HotKeyClient,
   SlowRequest,
 } from '../../client/client-report.ts'
-import { formatBytes, formatCount, formatDuration, formatMetric, loadAmong } from '../../overview.ts'
+import { formatBytes, formatCount, formatDuration } from '../../format.ts'
+import { formatMetric, loadAmong } from '../../health/activity.ts'
 import { fitColumns, type FittedColumn } from './columns.ts'
 import { escapeField } from './escape.ts'
 import { type Colors, wrap } from './terminal.ts'

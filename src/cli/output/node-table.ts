@@ -1,5 +1,5 @@
 import type { ClusterStatus, NodeStatus } from '../../client/status.ts'
-import { conditionOf, problemsOf } from '../../overview.ts'
+import { conditionOf, problemsOf } from '../../health/problems.ts'
 import type { Cell } from './terminal.ts'
 
 /** A table column, with one cell per node. */

@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from '../../errors.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
-import { loadAmong } from '../../overview.ts'
+import { loadAmong } from '../../health/activity.ts'
 import type { ClientInfo } from '../../wire/clients.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { ConsoleDeps, Methods, Unchecked } from '../method.ts'

@@ -1,4 +1,6 @@
-import { ACTIVITY_RETENTION_MS, type NodeActivity, type Problem } from '../../overview.ts'
+import { ACTIVITY_RETENTION_MS } from '../../health/activity.ts'
+import type { Problem } from '../../health/problems.ts'
+import type { NodeActivity } from '../../wire/cluster.ts'
 import type { ArchiveStatus } from '../../wire/archive.ts'
 import type { FollowStatus } from '../../wire/follow.ts'
 

@@ -1,12 +1,7 @@
 import { waitAtMost, type Clock } from '../../clock.ts'
-import {
-  ACTIVITY_RETENTION_MS,
-  archiveOf,
-  followStatusOf,
-  lagOf,
-  leaderOf,
-  problemsOf,
-} from '../../overview.ts'
+import { ACTIVITY_RETENTION_MS } from '../../health/activity.ts'
+import { problemsOf } from '../../health/problems.ts'
+import { archiveOf, followStatusOf, lagOf, leaderOf } from '../../health/progress.ts'
 import { status as grpcStatus } from '../../rpc/status.ts'
 import type { PeerStatus, StatusRequest, StatusResponse } from '../../wire/cluster.ts'
 import {

@@ -1,15 +1,14 @@
+import { formatElapsed } from '../../format.ts'
+import type { ConditionKind } from '../../health/conditions.ts'
+import { conditionOf } from '../../health/problems.ts'
 import {
   type ArchiveProgress,
-  type ConditionKind,
-  conditionOf,
-  describeArchive,
-  describeStandby,
   type FollowProgress,
-  formatElapsed,
   isArchiveFailing,
   isStandbyFailing,
   isStandbyLagging,
-} from '../../overview.ts'
+} from '../../health/progress.ts'
+import { describeArchive, describeStandby } from '../../health/summaries.ts'
 import type { PeerView } from '../peers/peers.ts'
 import { mebibytes } from '../refusals.ts'
 import type { MemoryStatus } from './memory.ts'

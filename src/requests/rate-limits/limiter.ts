@@ -8,7 +8,7 @@ import { type ErrorDetail, refusalFor } from '../../wire/error-detail.ts'
 import { DEFAULT_SUBJECT, type RateLimit } from '../../wire/limits.ts'
 import { Account, REFUSAL_MS } from './account.ts'
 import { type CallerIdentity, nameOf } from '../../kv/access/identity.ts'
-import { RECENT_MS } from '../../overview.ts'
+import { RECENT_MS } from '../../health/conditions.ts'
 
 /** Beyond this, the least recently active subject starts over with full buckets. */
 export const MAX_ACCOUNTS = 10_000

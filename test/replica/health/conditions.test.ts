@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { alarmsOf, unhealthyReason } from '../../../src/api/etcd/admin/health.ts'
-import { conditionOf } from '../../../src/overview.ts'
+import { conditionOf } from '../../../src/health/problems.ts'
 import { conditionsOf, healthOf, type HealthView } from '../../../src/replica/health/conditions.ts'
 
 const HEALTHY: HealthView = { alarm: undefined, leader: 'n2', notServing: undefined, peers: [] }

@@ -1,4 +1,4 @@
-import type { ConditionKind } from '../../../overview.ts'
+import type { ConditionKind } from '../../../health/conditions.ts'
 import type { NodeCondition } from '../../../replica/health/conditions.ts'
 
 /** The members of etcd's `AlarmType` enum. */

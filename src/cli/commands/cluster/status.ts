@@ -1,16 +1,10 @@
 import type { Command } from 'commander'
 import type { ClusterStatus, NodeStatus } from '../../../client/status.ts'
-import {
-  describeArchive,
-  archiveOf,
-  conditionOf,
-  problemsOf,
-  remedyOf,
-  describeStandby,
-  followStatusOf,
-  formatBytes,
-  summaryOf,
-} from '../../../overview.ts'
+import { formatBytes } from '../../../format.ts'
+import { remedyOf } from '../../../health/conditions.ts'
+import { conditionOf, problemsOf } from '../../../health/problems.ts'
+import { archiveOf, followStatusOf } from '../../../health/progress.ts'
+import { describeArchive, describeStandby, summaryOf } from '../../../health/summaries.ts'
 import { accessAdvice } from '../../output/access-advice.ts'
 import type { Invocation } from '../../context.ts'
 import { ENDPOINTS_ADVICE, ExitCode } from '../../failure.ts'

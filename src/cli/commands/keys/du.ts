@@ -7,7 +7,7 @@ import {
   usageRatio,
   type UsageReport,
 } from '../../../client/inspection.ts'
-import { formatBytes, formatCount } from '../../../overview.ts'
+import { formatBytes, formatCount } from '../../../format.ts'
 import { fitColumns } from '../../output/columns.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode } from '../../failure.ts'

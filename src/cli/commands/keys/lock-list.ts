@@ -1,5 +1,5 @@
 import { type Contender, InspectionClient, type LockStatus, permitsIn } from '../../../client/inspection.ts'
-import { formatCount } from '../../../overview.ts'
+import { formatCount } from '../../../format.ts'
 import { fitColumns, type FittedColumn } from '../../output/columns.ts'
 import { ExitCode } from '../../failure.ts'
 import { createColors } from '../../output/terminal.ts'

@@ -1,14 +1,7 @@
 import type { ComponentChildren } from 'preact'
-import {
-  describeArchive,
-  describeStandby,
-  formatBytes,
-  formatCount,
-  formatDuration,
-  isArchiveFailing,
-  isStandbyFailing,
-  isStandbyLagging,
-} from '../../../overview.ts'
+import { formatBytes, formatCount, formatDuration } from '../../../format.ts'
+import { isArchiveFailing, isStandbyFailing, isStandbyLagging } from '../../../health/progress.ts'
+import { describeArchive, describeStandby } from '../../../health/summaries.ts'
 import type { ClusterState } from './use-cluster.ts'
 
 /** What applies to the whole cluster: totals, access control, the archive, and the source of a standby. */

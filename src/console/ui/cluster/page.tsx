@@ -1,15 +1,10 @@
 import './cluster.css'
 import { useState } from 'preact/hooks'
-import {
-  conditionOf,
-  remedyOf,
-  type ActivityMetric,
-  metricOf,
-  formatBytes,
-  formatCount,
-  formatMetric,
-  summaryOf,
-} from '../../../overview.ts'
+import { formatBytes, formatCount } from '../../../format.ts'
+import { type ActivityMetric, metricOf, formatMetric } from '../../../health/activity.ts'
+import { remedyOf } from '../../../health/conditions.ts'
+import { conditionOf } from '../../../health/problems.ts'
+import { summaryOf } from '../../../health/summaries.ts'
 import type { NodeOverview } from '../../cluster/messages.ts'
 import { ErrorNotice } from '../components.tsx'
 import { Facts } from './facts.tsx'

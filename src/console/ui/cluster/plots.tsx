@@ -1,5 +1,10 @@
 import { useState } from 'preact/hooks'
-import { ACTIVITY_RETENTION_MS, type ActivityMetric, metricOf, formatMetric } from '../../../overview.ts'
+import {
+  ACTIVITY_RETENTION_MS,
+  type ActivityMetric,
+  metricOf,
+  formatMetric,
+} from '../../../health/activity.ts'
 import type { Sample } from '../../cluster/messages.ts'
 import type { ClusterState } from './use-cluster.ts'
 

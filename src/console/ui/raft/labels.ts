@@ -1,5 +1,5 @@
 import type { Election, ElectionEvent, RaftOverview, Role, ShownNode } from '../../raft/types.ts'
-import { formatElapsed } from '../../../overview.ts'
+import { formatElapsed } from '../../../format.ts'
 
 export const ROLE_NAMES: Readonly<Record<Role, string>> = Object.freeze({
   follower: 'follower',

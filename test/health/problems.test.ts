@@ -1,14 +1,16 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
-import type { ClusterStatus } from '../src/client/status.ts'
-import { ClusterSurvey } from '../src/console/cluster/survey.ts'
-import { CONDITIONS, MAX_STANDBY_LAG_MS, type Problem } from '../src/overview.ts'
-import { archiveStatus } from '../src/wire/archive.ts'
-import { statusResponse, type StatusResponse } from '../src/wire/cluster.ts'
-import { followStatus } from '../src/wire/follow.ts'
-import { fakeWorld } from './cli/support/fake-context.ts'
-import { ManualClock } from './support/manual-clock.ts'
+import type { ClusterStatus } from '../../src/client/status.ts'
+import { ClusterSurvey } from '../../src/console/cluster/survey.ts'
+import { CONDITIONS } from '../../src/health/conditions.ts'
+import type { Problem } from '../../src/health/problems.ts'
+import { MAX_STANDBY_LAG_MS } from '../../src/health/progress.ts'
+import { archiveStatus } from '../../src/wire/archive.ts'
+import { statusResponse, type StatusResponse } from '../../src/wire/cluster.ts'
+import { followStatus } from '../../src/wire/follow.ts'
+import { fakeWorld } from '../cli/support/fake-context.ts'
+import { ManualClock } from '../support/manual-clock.ts'
 
 const EMPTY = new Uint8Array()
 const archive = { ...archiveStatus.decode(EMPTY), location: '/a', lagMs: 1000, baseAtMs: 1 }
@@ -75,7 +77,7 @@ describe('the list of problems', () => {
   }
 
   it('is in the runbook, with each effect and remedy', () => {
-    const rows = readFileSync(new URL('../docs/operations.md', import.meta.url), 'utf8').split('\n')
+    const rows = readFileSync(new URL('../../docs/operations.md', import.meta.url), 'utf8').split('\n')
     for (const [kind, { effect, remedy = '' }] of Object.entries(CONDITIONS)) {
       const row = rows.find((each) => each.startsWith(`| \`${kind}\` `)) ?? ''
       assert.ok(row.includes(effect) && row.includes(remedy), kind)
@@ -99,7 +101,7 @@ describe('the list of problems', () => {
       quota: ['balsa_quota_max_used_ratio'],
       standby: ['balsa_follow_failing', `(balsa_follow_lag_seconds) > ${MAX_STANDBY_LAG_MS / 1000}\n`],
     }
-    const alerts = readFileSync(new URL('../deploy/monitoring/alerts.yaml', import.meta.url), 'utf8')
+    const alerts = readFileSync(new URL('../../deploy/monitoring/alerts.yaml', import.meta.url), 'utf8')
     for (const condition of Object.values(conditions).flat()) assert.ok(alerts.includes(condition), condition)
   })
 })
