@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { LAYERS } from '../../.dependency-cruiser.mjs'
+import { Priority, TURN_LIMITS_MS } from '../../src/scheduler.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 
@@ -39,6 +40,17 @@ describe('docs/architecture.md', () => {
       for (const other of imports.filter((each) => !each.startsWith('tools/')))
         assert.ok(layerOf(other) > layerOf(directory), `${directory} imports ${other}`)
     }
+  })
+
+  it("lists the scheduler's priorities with their shares", () => {
+    const shares = Object.entries(Priority).map(([name, priority]) => [
+      name,
+      `${TURN_LIMITS_MS[priority]! - (TURN_LIMITS_MS[priority - 1] ?? 0)} ms`,
+    ])
+    assert.deepEqual(
+      rows('Overload').map(([name, , share]) => [name, share]),
+      shares,
+    )
   })
 
   it('lists every message of the core', async () => {
