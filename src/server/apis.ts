@@ -1,7 +1,12 @@
 import type { MethodDefinition } from '@grpc/grpc-js'
 import { backupHandler } from '../api/balsa/backup-service.ts'
 import { ClusterClients } from '../api/balsa/clients-service.ts'
-import { type NodeDescription, statusReaders, transferAtLeader } from '../api/balsa/cluster-service.ts'
+import {
+  type NodeDescription,
+  type ReadStatus,
+  statusReaders,
+  transferAtLeader,
+} from '../api/balsa/cluster-service.ts'
 import { ExchangeService } from '../api/balsa/exchange/service.ts'
 import { INSPECTION_METHODS } from '../api/balsa/inspection.ts'
 import { limitMethods } from '../api/balsa/limit-methods.ts'
@@ -42,10 +47,13 @@ import type { NodeCondition } from '../replica/health/conditions.ts'
 import { memoryLedgerOf } from './memory-ledger.ts'
 import { EtcdSnapshotWriter } from '../backup/etcd-snapshot/writer.ts'
 import { type ErrorHandler, guarded } from '../error-handler.ts'
+import type { Logger } from 'pino'
+import type { Callers } from '../requests/callers.ts'
 
 /** The host dependencies of the APIs. */
 export interface ApiEnvironment {
   readonly clock: Clock
+  readonly logger: Logger
   readonly scheduler: Scheduler
   /** Fractional milliseconds since the Unix epoch. */
   readonly machineTime: () => number
@@ -62,7 +70,9 @@ export interface ApiEnvironment {
   readonly onError: ErrorHandler
 }
 
-interface ApiDeps extends ApiEnvironment, FeatureDeps {
+/** The parts of the node that the APIs use. */
+interface ApiDeps extends Pick<FeatureDeps, 'author' | 'channels' | 'config' | 'loaded' | 'replica'> {
+  readonly callers: Callers
   readonly admission: Admission
   readonly budget: ResponseBudget
   readonly observer: RequestObserver
@@ -85,12 +95,13 @@ export interface Apis {
 }
 
 /** Builds Balsa's API and etcd's, and puts every method behind the same interceptors. */
-export function wireApis(deps: ApiDeps): Apis {
-  const { admission, callers, clock, config, loaded, observer, replica } = deps
+export function wireApis(env: ApiEnvironment, deps: ApiDeps): Apis {
+  const { accounts, clock, logger, machineTime, onError, scheduler, tracer } = env
+  const { admission, budget, callers, channels, config, loaded, observer, replica, router } = deps
   const { id } = config
-  const exchanges = new ExchangeService({ ...deps, id })
+  const exchanges = new ExchangeService({ admission, channels, id, replica, router, scheduler })
   const clusterChanged = (): void => exchanges.clusterChanged()
-  loaded.members.onChange(guarded(clusterChanged, deps.onError))
+  loaded.members.onChange(guarded(clusterChanged, onError))
   replica.events.cluster.observe(clusterChanged)
   // During a leadership transfer, client requests wait here, so clients need not look for another node yet.
   replica.events.status.observe(({ transferring }) => transferring === true || clusterChanged())
@@ -98,12 +109,22 @@ export function wireApis(deps: ApiDeps): Apis {
     members: membersAtLeader(replica, callers, loaded.directory.identity),
     transfer: transferAtLeader(replica, callers),
   }
-  const clients = new ClusterClients({ ...deps, id, members: loaded.members, activity: observer.clients })
-  const description = descriptionOf(deps)
+  const clients = new ClusterClients({
+    accounts,
+    callers,
+    channels,
+    clock,
+    id,
+    logger,
+    replica,
+    members: loaded.members,
+    activity: observer.clients,
+  })
+  const description = descriptionOf(env, deps)
   const status = statusReaders(replica, description, observer.meter, clock)
-  const recorder = new RaftRecorder(replica.core, replica.events, deps.machineTime)
-  const { forClients, forPeers } = balsaApis(deps, { atLeader, clients, exchanges, recorder, status })
-  const etcd = etcdApi(deps, atLeader)
+  const recorder = new RaftRecorder(replica.core, replica.events, machineTime)
+  const { forClients, forPeers } = balsaApis(env, deps, { atLeader, clients, exchanges, recorder, status })
+  const etcd = etcdApi(env, deps, atLeader)
   const observers = deps.features.flatMap((feature) => feature.observer ?? [])
   return {
     forClients: [
@@ -112,7 +133,22 @@ export function wireApis(deps: ApiDeps): Apis {
     ],
     forPeers: [intercept('balsa', forPeers, admission, [])],
     forEtcdJson: intercept<EtcdStream & CountedCall>('etcd-json', etcd, admission, observers),
-    consoleDeps: { ...deps, clients, description, readStatus: status.quick, recorder },
+    consoleDeps: {
+      admission,
+      budget,
+      callers,
+      channels,
+      clock,
+      config,
+      onError,
+      replica,
+      router,
+      tracer,
+      clients,
+      description,
+      readStatus: status.quick,
+      recorder,
+    },
     etcd,
     exchanges,
   }
@@ -123,11 +159,15 @@ interface BalsaParts {
   readonly clients: ClusterClients
   readonly exchanges: ExchangeService
   readonly recorder: RaftRecorder
-  readonly status: ReturnType<typeof statusReaders>
+  readonly status: Readonly<Record<'exact' | 'quick', ReadStatus>>
 }
 
-function balsaApis(deps: ApiDeps, { atLeader, clients, exchanges, recorder, status }: BalsaParts) {
-  const { author, callers, config, observer, replica, router } = deps
+function balsaApis(
+  { clock, logger }: ApiEnvironment,
+  deps: ApiDeps,
+  { atLeader, clients, exchanges, recorder, status }: BalsaParts,
+): Record<'forClients' | 'forPeers', Api<AcceptedStream>> {
+  const { admission, author, callers, channels, config, observer, replica, router } = deps
   const { id } = config
   const { Backup, StateDigests, Status } = clusterMethods()
   const shared: [string, UnaryRoute][] = [
@@ -146,7 +186,8 @@ function balsaApis(deps: ApiDeps, { atLeader, clients, exchanges, recorder, stat
     probe(StateDigests, async () => ({ id, clusterId: author.clusterId, digests: replica.digests.list })),
   ]
   const watch = watchHandler({
-    ...deps,
+    admission,
+    callers,
     watches: replica.watches,
     limits: config,
     cluster: () => replica.cluster,
@@ -154,13 +195,13 @@ function balsaApis(deps: ApiDeps, { atLeader, clients, exchanges, recorder, stat
   const forClients = balsaApi(
     [
       ...shared,
-      ...unaryRoutes(router, replica.applied, [localLogLevel(id, deps.logger, callers)]),
+      ...unaryRoutes(router, replica.applied, [localLogLevel(id, logger, callers)]),
       probe(Status, (request) => status.exact(request as StatusRequest)),
     ],
     [
       [kvMethods.Exchange.path, exchanges.handle],
       [kvMethods.Watch.path, watch],
-      ...handlersOf({ Backup }, { Backup: backupHandler(deps) }),
+      ...handlersOf({ Backup }, { Backup: backupHandler({ admission, author, channels, clock, replica }) }),
     ],
   )
   const forPeers = balsaApi(
@@ -185,10 +226,20 @@ function balsaApi(
   return { unary: new Map(unary), streams: new Map(streams), statusOf: grpcError }
 }
 
-function etcdApi(deps: ApiDeps, atLeader: EtcdNodeDeps['atLeader']): EtcdServices {
-  const { certificates, config, replica } = deps
+function etcdApi(
+  { certificates, clock }: ApiEnvironment,
+  deps: ApiDeps,
+  atLeader: EtcdNodeDeps['atLeader'],
+): EtcdServices {
+  const { admission, budget, callers, conditions, config, replica, router } = deps
   return etcdServices({
-    ...deps,
+    admission,
+    budget,
+    callers,
+    clock,
+    conditions,
+    replica,
+    router,
     id: config.id,
     clusterId: deps.author.clusterId,
     atLeader,
@@ -203,7 +254,10 @@ function etcdApi(deps: ApiDeps, atLeader: EtcdNodeDeps['atLeader']): EtcdService
   })
 }
 
-function descriptionOf({ author, config, loaded, status, ...env }: ApiDeps): NodeDescription {
+function descriptionOf(
+  env: ApiEnvironment,
+  { author, conditions, config, loaded, replica, status }: ApiDeps,
+): NodeDescription {
   return {
     ...author,
     config,
@@ -214,8 +268,8 @@ function descriptionOf({ author, config, loaded, status, ...env }: ApiDeps): Nod
     peerAddress: config.peerAdvertise,
     archive: () => status().archive,
     follow: () => status().follow,
-    conditions: env.conditions,
-    memoryUse: () => memoryLedgerOf(env.replica, env.backlog),
+    conditions,
+    memoryUse: () => memoryLedgerOf(replica, env.backlog),
     certificates: () => env.certificates?.status ?? [],
   }
 }

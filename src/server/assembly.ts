@@ -1,4 +1,3 @@
-import type { Logger } from 'pino'
 import { type Clock, waitAtMost } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import type { LoadedReplica } from '../replica/loading.ts'
@@ -17,7 +16,7 @@ import { SlowLog } from '../telemetry/slow-log.ts'
 import { StreamTransport } from '../transport/stream-transport.ts'
 import type { Transport } from '../transport/transport.ts'
 import { type ApiEnvironment, type Apis, wireApis } from './apis.ts'
-import { type Feature, type FeatureDeps, featuresOf, type FeatureStatus } from './features.ts'
+import { type Feature, type FeatureDeps, type Features, featuresOf, type FeatureStatus } from './features.ts'
 import { NodeHealth } from './health.ts'
 import { conditionsOf, type NodeCondition } from '../replica/health/conditions.ts'
 import { ExternalTokens } from '../requests/issuers/external-tokens.ts'
@@ -28,7 +27,6 @@ export interface Environment
     ApiEnvironment,
     Pick<ReplicaDeps, 'featureLevel' | 'randomBytes' | 'seed'>,
     Pick<FeatureDeps, 'archiveIo' | 'openSource'> {
-  readonly logger: Logger
   /** For the timers that must keep the process alive. Default: `clock`. */
   readonly mainClock?: Clock
   /** The CPU time that the process has used, in milliseconds. */
@@ -48,9 +46,25 @@ export interface Instruments {
   readonly RequestObserver?: typeof RequestObserver
 }
 
+/** The replica, and its connections to other nodes. */
+interface ConnectedReplica {
+  readonly replica: Replica
+  readonly transport: StreamTransport
+  readonly channels: PeerChannels
+}
+
+/** What every request passes, whichever API it comes from. */
+interface RequestPath {
+  readonly admission: Admission
+  readonly callers: Callers
+  readonly router: Router
+  readonly budget: ResponseBudget
+  readonly observer: RequestObserver
+}
+
 /** A whole node, except for its ports. */
-export interface AssembledNode extends Apis, ReturnType<typeof wireRequests>, ReturnType<typeof wireReplica> {
-  readonly features: ReturnType<typeof featuresOf>
+export interface AssembledNode extends Apis, ConnectedReplica, RequestPath {
+  readonly features: Features
   readonly health: NodeHealth
   readonly status: () => FeatureStatus
   readonly conditions: () => NodeCondition[]
@@ -69,10 +83,23 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
   const { clusterId, clusterName } = loaded.directory.identity
   const core = wireReplica(config, loaded, env)
   const requests = wireRequests(config, core, env)
-  const { replica } = core
+  const { channels, replica, transport } = core
+  const { admission, budget, callers, observer, router } = requests
+  const { archiveIo, clock, logger, openSource, tracer } = env
   const author = { clusterId, clusterName, nodeId: config.id, version: env.version }
-  const parts = { ...env, ...core, ...requests, author, config, loaded }
-  const features = featuresOf(parts)
+  const features = featuresOf({
+    archiveIo,
+    author,
+    callers,
+    channels,
+    clock,
+    config,
+    loaded,
+    logger,
+    openSource,
+    replica,
+    tracer,
+  })
   const all: readonly Feature[] = Object.values(features)
   const status = (): FeatureStatus =>
     Object.assign({}, ...all.map((each) => each.status?.())) as FeatureStatus
@@ -87,7 +114,22 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
       certificates: env.certificates?.status,
     })
   }
-  const apis = wireApis({ ...parts, features: all, status, conditions })
+  const apis = wireApis(env, {
+    admission,
+    author,
+    budget,
+    callers,
+    channels,
+    config,
+    loaded,
+    observer,
+    replica,
+    router,
+    transport,
+    features: all,
+    status,
+    conditions,
+  })
   const health = new NodeHealth(() => replica.view(), env.clock)
   const { events } = replica
   for (const topic of [events.readiness, events.status, events.cluster]) topic.observe(() => health.changed())
@@ -136,9 +178,9 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
   }
 }
 
-/** The replica, and its connections to other nodes. */
-function wireReplica(config: NodeConfig, loaded: LoadedReplica, env: Environment) {
+function wireReplica(config: NodeConfig, loaded: LoadedReplica, env: Environment): ConnectedReplica {
   const { clientAddress, instruments, mainClock = env.clock } = env
+  const { featureLevel, logger, onError, randomBytes, scheduler, seed } = env
   const { clusterId, incarnation } = loaded.directory.identity
   const channels = new PeerChannels(loaded.members, env.openChannel, env.clock)
   const transport = new StreamTransport({
@@ -146,14 +188,20 @@ function wireReplica(config: NodeConfig, loaded: LoadedReplica, env: Environment
     self: { id: config.id, incarnation, clientAddress },
     clusterId,
     electionMs: config.electionMs,
-    logger: env.logger,
+    logger,
     dial: env.dial,
     peers: loaded.members.others,
     settings: config.peers,
     clock: mainClock,
   })
   const replica = new Replica(config, loaded, {
-    ...env,
+    clientAddress,
+    featureLevel,
+    logger,
+    onError,
+    randomBytes,
+    scheduler,
+    seed,
     transport: instruments?.wrapTransport?.(transport) ?? transport,
     clock: mainClock,
     peerLost: (peer) => channels.lost(peer),
@@ -161,12 +209,11 @@ function wireReplica(config: NodeConfig, loaded: LoadedReplica, env: Environment
   return { channels, replica, transport }
 }
 
-/** What every request passes, whichever API it comes from. */
 function wireRequests(
   config: NodeConfig,
-  { channels, replica }: ReturnType<typeof wireReplica>,
+  { channels, replica }: ConnectedReplica,
   env: Environment,
-) {
+): RequestPath {
   const { clock, cpuMs, instruments, logger, tracer } = env
   const { id } = config
   const { core, events } = replica

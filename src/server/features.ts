@@ -58,8 +58,15 @@ export interface FeatureDeps {
   readonly openSource?: StandbyDeps['openSource']
 }
 
-/** Returns the features by name. One that the settings turn off adds nothing. */
-export function featuresOf(deps: FeatureDeps) {
+/** The features by name. One that the settings turn off adds nothing. */
+export type Features = Readonly<
+  Record<'audit' | 'backgroundTasks' | 'etcdMetrics' | 'quotas' | 'tracing', Feature>
+> & {
+  readonly archive: Feature & { readonly manager: ArchiveManager }
+  readonly standby: Feature & { readonly manager: Standby }
+}
+
+export function featuresOf(deps: FeatureDeps): Features {
   const { config, logger, replica, tracer } = deps
   return {
     audit: config.audit ? { start: () => startAuditLog(replica, logger) } : {},
@@ -69,15 +76,30 @@ export function featuresOf(deps: FeatureDeps) {
     quotas: quotas(deps),
     tracing: tracer === undefined ? {} : { observer: etcdSpans(tracer) },
     etcdMetrics: config.etcdMetrics ? etcdMetrics(deps) : {},
-  } satisfies Record<string, Feature>
+  }
 }
 
-function archive(deps: FeatureDeps): Feature & { readonly manager: ArchiveManager } {
-  const manager = new ArchiveManager({ ...deps, ...deps.archiveIo, dataDir: deps.config.dataDir })
+function archive({
+  archiveIo,
+  author,
+  callers,
+  clock,
+  config,
+  logger,
+  replica,
+}: FeatureDeps): Features['archive'] {
+  const manager = new ArchiveManager({
+    ...archiveIo,
+    author,
+    clock,
+    logger,
+    replica,
+    dataDir: config.dataDir,
+  })
   const method = { path: setArchiveMethod.path, request: setArchiveRequest, response: archiveStatus }
   return {
     manager,
-    methods: [operatorMethod(deps.replica, deps.callers, method, (request) => manager.set(request))],
+    methods: [operatorMethod(replica, callers, method, (request) => manager.set(request))],
     status: () => ({ archive: manager.status }),
     start: () => manager.start(),
     drain: () => manager.flush(),
@@ -85,24 +107,35 @@ function archive(deps: FeatureDeps): Feature & { readonly manager: ArchiveManage
   }
 }
 
-function standby(deps: FeatureDeps): Feature & { readonly manager: Standby } {
+function standby({
+  author,
+  callers,
+  clock,
+  config,
+  logger,
+  openSource: open,
+  replica,
+}: FeatureDeps): Features['standby'] {
   const manager = new Standby({
-    ...deps,
-    clusterId: deps.author.clusterId,
-    openSource: deps.openSource ?? ((source, prefix) => openSource(source, prefix, deps.config, deps.clock)),
+    clock,
+    logger,
+    replica,
+    clusterId: author.clusterId,
+    openSource: open ?? ((source, prefix) => openSource(source, prefix, config, clock)),
   })
   const method = { path: followMethod.path, request: followRequest, response: followResponse }
   return {
     manager,
-    methods: [operatorMethod(deps.replica, deps.callers, method, (request) => manager.handle(request))],
+    methods: [operatorMethod(replica, callers, method, (request) => manager.handle(request))],
     status: () => ({ follow: manager.status }),
     start: () => manager.start(),
     stop: () => manager.stop(),
   }
 }
 
-function backgroundTasks(deps: FeatureDeps): Feature {
-  const tasks = new BackgroundTasks(deps.config, { ...deps, ...deps.loaded })
+function backgroundTasks({ channels, clock, config, loaded, logger, replica }: FeatureDeps): Feature {
+  const { directory, members } = loaded
+  const tasks = new BackgroundTasks(config, { channels, clock, directory, logger, members, replica })
   return {
     status: () => ({ alarm: tasks.alarm }),
     start: () => tasks.start(),
@@ -125,7 +158,7 @@ function quotas({ clock, config, logger, replica }: FeatureDeps): Feature {
   }
 }
 
-function etcdMetrics(deps: FeatureDeps): Feature {
-  const metrics = new EtcdMetrics({ ...deps, minFreeBytes: deps.config.minFreeBytes })
+function etcdMetrics({ channels, clock, config, replica }: FeatureDeps): Feature {
+  const metrics = new EtcdMetrics({ channels, clock, replica, minFreeBytes: config.minFreeBytes })
   return { observer: metrics.calls.observer, metrics: () => metrics.metrics, stop: () => metrics.close() }
 }

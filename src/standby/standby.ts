@@ -249,8 +249,9 @@ export class Standby {
         state.heads = state.heads.filter((_, i) => i % 2 === 0)
     }
     try {
+      const { clock, clusterId, logger, replica } = this.#deps
       if (!state.signal.aborted)
-        await new Puller({ ...this.#deps, source, onHead, onProgress }).run(following)
+        await new Puller({ clock, clusterId, logger, replica, source, onHead, onProgress }).run(following)
     } finally {
       await source.close()
     }

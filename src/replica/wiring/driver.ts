@@ -46,11 +46,16 @@ export interface DriverConfig extends DriverSettings {
 
 /** Builds the driver, and what subscribes to it: watches, leases, the leader's own entries and upkeep. */
 export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: Driver; watches: Watches } {
-  const { clock, events, fastWrites, scheduler, snapshotSender, state } = parts
+  const { checkpointer, clock, compaction, events, fastWrites, leaderLookup, levels, lifecycle, log } = parts
+  const { logWrites, memory, peers, raft, randomBytes, scheduler, servingGuard, snapshotSender } = parts
+  const { spaceGuard, state, transport } = parts
   const failed = (error: unknown): void => driver.fail(error)
-  const notes = new HeartbeatNotes(parts)
-  const trimmer = new LogTrimmer({ ...parts, snapshots: snapshotSender }, config.logKeepBytes)
-  const responses = new KeptResponses(parts)
+  const notes = new HeartbeatNotes({ compaction, fastWrites, lifecycle, raft, spaceGuard })
+  const trimmer = new LogTrimmer(
+    { checkpointer, log, raft, state, snapshots: snapshotSender },
+    config.logKeepBytes,
+  )
+  const responses = new KeptResponses({ clock, memory, state })
   const clusterClock = new ClusterClock()
   const reads: WaitingReads = new WaitingReads({
     state,
@@ -58,16 +63,15 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
     failed,
     onError: events.onError,
     leases: wireLeaderEntries(
-      parts,
+      { clock, clusterClock, compaction, events, leaderLookup, levels, randomBytes, responses, state },
       config,
-      { responses, clusterClock },
       () => driver,
       () => reads,
     ),
     maxResponseBytes: config.maxRequestBytes,
     entryBefore: (body) => fastWrites.entryBefore(body),
     scanned: (revision) => notes.scanned(revision),
-    unreadable: () => notLeader(driver.status, parts.leaderLookup, 'this node cannot read its state'),
+    unreadable: () => notLeader(driver.status, leaderLookup, 'this node cannot read its state'),
   })
   const snapshots: DriverDeps['snapshots'] = {
     install: parts.installState,
@@ -80,8 +84,29 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
       return position
     },
   }
-  const guard = new RequestGuard({ ...parts, responses }, config.tlsCa !== undefined)
-  const driver: Driver = new Driver({ ...parts, guard, notes, reads, snapshots }, config)
+  const guard = new RequestGuard(
+    { levels, peers, responses, servingGuard, spaceGuard, state },
+    config.tlsCa !== undefined,
+  )
+  const driver: Driver = new Driver(
+    {
+      clock,
+      events,
+      fastWrites,
+      guard,
+      leaderLookup,
+      log,
+      logWrites,
+      notes,
+      raft,
+      reads,
+      scheduler,
+      snapshots,
+      state,
+      transport,
+    },
+    config,
+  )
   const watches = new Watches({
     state,
     clock,
@@ -99,19 +124,26 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
   events.applied.subscribe(({ index, kind }) => {
     if (kind === EntryKind.Time) parts.digests.add(index, state.machine.stateHash())
   })
-  startUpkeep({ ...parts, driver, trimmer })
+  startUpkeep({ checkpointer, clock, driver, events, trimmer })
   return { driver, watches }
+}
+
+interface LeaderEntryParts extends Pick<
+  DriverParts,
+  'clock' | 'compaction' | 'events' | 'leaderLookup' | 'levels' | 'randomBytes' | 'state'
+> {
+  readonly clusterClock: ClusterClock
+  readonly responses: KeptResponses
 }
 
 /** Makes a leader propose its timestamps, compactions, and the end of leases and of idle sessions. */
 function wireLeaderEntries(
-  parts: DriverParts,
+  parts: LeaderEntryParts,
   config: DriverConfig,
-  { responses, clusterClock }: { responses: KeptResponses; clusterClock: ClusterClock },
   driver: () => Driver,
   reads: () => WaitingReads,
 ): LeaseKeeper {
-  const { clock, events, state } = parts
+  const { clock, clusterClock, events, responses, state } = parts
   const dueEntries = ownEntries(
     clock,
     parts.compaction,

@@ -19,7 +19,7 @@ import { LifecycleNotes } from '../lifecycle/heartbeat-notes.ts'
 import { Departure } from '../lifecycle/departure.ts'
 import { FollowerHealth, impairmentIn } from '../lifecycle/follower-health.ts'
 import { LeaderPriority } from '../lifecycle/leader-priority.ts'
-import { Readiness } from '../lifecycle/readiness.ts'
+import { type LifecycleDeps, Readiness } from '../lifecycle/readiness.ts'
 import { Store } from '../store.ts'
 import { PeerAddresses } from '../peers/addresses.ts'
 import { warnIfLevelPassed } from '../peers/feature-levels.ts'
@@ -36,6 +36,8 @@ import type { Scheduler } from '../../scheduler.ts'
 import { coreOptions, tickMsOf } from './core-options.ts'
 import { wireDriver } from './driver.ts'
 import type { ErrorHandler } from '../../error-handler.ts'
+import type { Driver } from '../driver.ts'
+import type { Watches } from '../../watch/watches.ts'
 
 export interface ReplicaDeps {
   readonly transport: Transport
@@ -56,10 +58,55 @@ export interface ReplicaDeps {
   readonly onError?: ErrorHandler
 }
 
-type Core = ReturnType<typeof coreParts>
-type Guarded = Core & ReturnType<typeof guardParts>
-type Driven = Guarded & ReturnType<typeof drivenParts>
-export type ReplicaParts = Driven & ReturnType<typeof lifecycleParts>
+/** The Raft core, the state machine, and what all other components share. */
+interface CoreParts {
+  readonly raft: RaftNode
+  readonly state: { machine: LoadedReplica['machine'] }
+  readonly directory: LoadedReplica['directory']
+  readonly members: LoadedReplica['members']
+  readonly events: ReplicaEvents
+  readonly fastWrites: FastWrites
+  readonly logWrites: Stopwatch
+  readonly digests: StateDigests
+  readonly notes: LifecycleNotes
+  readonly randomBytes: (count: number) => Uint8Array
+  /** True until the node has voted or stored an entry. */
+  readonly isEmpty: () => boolean
+}
+
+/** The components that monitor peers, disk and memory. */
+interface GuardParts {
+  readonly peers: Peers
+  readonly servingGuard: ServingGuard
+  readonly spaceGuard: SpaceGuard
+  readonly memory: MemoryGauge | undefined
+  readonly historyLimit: HistoryLimit
+  readonly clientAddressOf: (node: NodeId) => string
+}
+
+/** The driver, and what keeps the state on disk. */
+interface DrivenParts {
+  readonly driver: Driver
+  readonly store: Store
+  readonly watches: Watches
+  readonly applied: AppliedLog
+  readonly checkpointer: Checkpointer
+  readonly compaction: CompactionSchedule
+  readonly snapshotSender: SnapshotSender
+  readonly snapshotReceiver: ReplicaSnapshotReceiver
+}
+
+/** The components for membership changes, leadership transfer, readiness and shutdown. */
+interface LifecycleParts {
+  readonly addresses: PeerAddresses
+  readonly followers: FollowerHealth
+  readonly memberChanges: MemberChanges
+  readonly leadership: LeadershipTransfer
+  readonly readiness: Readiness
+  readonly departure: Departure
+}
+
+export interface ReplicaParts extends CoreParts, GuardParts, DrivenParts, LifecycleParts {}
 
 /**
  * Builds the components of a replica. Each depends only on those created before it. Calls in the other direction are
@@ -67,12 +114,13 @@ export type ReplicaParts = Driven & ReturnType<typeof lifecycleParts>
  */
 export function wireReplica(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps): ReplicaParts {
   const core = coreParts(config, loaded, deps)
-  const guarded = { ...core, ...guardParts(config, loaded, core) }
-  const driven = { ...guarded, ...drivenParts(config, loaded, guarded) }
-  return { ...driven, ...lifecycleParts(config, driven) }
+  const guards = guardParts(config, loaded, deps, core)
+  const driven = drivenParts(config, loaded, deps, core, guards)
+  const lifecycle = lifecycleParts(config, deps, core, guards, driven.driver)
+  return { ...core, ...guards, ...driven, ...lifecycle }
 }
 
-function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps) {
+function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps): CoreParts {
   const { directory, initial, members, recovered } = loaded
   const { clock } = deps
   const state = { machine: loaded.machine }
@@ -102,7 +150,6 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
   members.changed(configurations)
   events.reconfigured.subscribe((changed) => members.changed(changed))
   return {
-    ...deps,
     directory,
     members,
     state,
@@ -113,7 +160,6 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
     logWrites: new Stopwatch(clock),
     digests: new StateDigests(),
     notes: new LifecycleNotes(),
-    /** True until the node has voted or stored an entry. */
     isEmpty(): boolean {
       const { lastIndex, term } = raft.view()
       return lastIndex === 0 && term === 0
@@ -121,9 +167,12 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
   }
 }
 
-/** Creates the components that monitor peers, disk and memory. */
-function guardParts(config: NodeConfig, { initial }: LoadedReplica, parts: Core) {
-  const { clock, directory, logger, members, raft, state } = parts
+function guardParts(
+  config: NodeConfig,
+  { initial }: LoadedReplica,
+  { clientAddress, clock, featureLevel, logger, transport }: ReplicaDeps,
+  { directory, events, isEmpty, members, raft, state }: CoreParts,
+): GuardParts {
   const { id } = config
   const isVoter = (node: NodeId): boolean =>
     members.configuration.voters.includes(node) || members.configuration.outgoing.includes(node)
@@ -132,20 +181,25 @@ function guardParts(config: NodeConfig, { initial }: LoadedReplica, parts: Core)
       ? undefined
       : new MemoryGauge({ id, state, logger, isVoter, peers: () => peers.view() }, config.memory)
   const spaceGuard = new SpaceGuard({ disk: directory, clock, logger, id, isVoter, memory }, config)
-  parts.events.reconfigured.subscribe(() => spaceGuard.membersChanged(members.ids))
+  events.reconfigured.subscribe(() => spaceGuard.membersChanged(members.ids))
   const servingGuard = new ServingGuard({
     id,
     incarnation: directory.identity.incarnation,
     state,
     initial,
   })
-  if (config.maxFeatureLevel > 0) warnIfLevelPassed(config.maxFeatureLevel, parts)
+  if (config.maxFeatureLevel > 0) warnIfLevelPassed(config.maxFeatureLevel, { events, logger, state })
   const peers: Peers = new Peers(members, config.electionMs, {
-    ...parts,
+    clock,
+    directory,
+    isEmpty,
+    logger,
+    state,
+    transport,
     servingGuard,
     diskBytes: () => spaceGuard.diskBytes,
     memoryBytes: memory && config.memory,
-    featureLevel: parts.featureLevel ?? NEWEST_LEVEL,
+    featureLevel: featureLevel ?? NEWEST_LEVEL,
     heldLevel: config.maxFeatureLevel || undefined,
     leaderPriority: config.leaderPriority === 1 ? undefined : config.leaderPriority,
     hasNoEntries: () => raft.view().lastIndex === 0,
@@ -160,17 +214,21 @@ function guardParts(config: NodeConfig, { initial }: LoadedReplica, parts: Core)
       [spaceGuard.diskBytes, ...peers.view().map(({ diskBytes }) => diskBytes)].filter((bytes) => bytes > 0),
   })
   const clientAddressOf = (node: NodeId): string =>
-    node === id ? parts.clientAddress : peers.clientAddressOf(node)
-  return { memory, spaceGuard, servingGuard, peers, levels: peers.levels, historyLimit, clientAddressOf }
+    node === id ? clientAddress : peers.clientAddressOf(node)
+  return { memory, spaceGuard, servingGuard, peers, historyLimit, clientAddressOf }
 }
 
-/** The driver, and what keeps the state on disk. */
-function drivenParts(config: NodeConfig, { restore }: LoadedReplica, parts: Guarded) {
-  const { clock, directory, events, logger, members, scheduler, state, transport } = parts
+function drivenParts(
+  config: NodeConfig,
+  { restore }: LoadedReplica,
+  { clock, logger, scheduler, seed, transport }: ReplicaDeps,
+  { digests, directory, events, fastWrites, logWrites, members, notes, raft, randomBytes, state }: CoreParts,
+  { clientAddressOf, historyLimit, memory, peers, servingGuard, spaceGuard }: GuardParts,
+): DrivenParts {
   const checkpointer = new Checkpointer(state, directory.stateStore, scheduler, {
     ...config,
     headStart: members.ids.filter((other) => other < config.id).length / members.ids.length,
-    isLow: () => parts.spaceGuard.lowSpaceBytes !== undefined,
+    isLow: () => spaceGuard.lowSpaceBytes !== undefined,
     needsCompactedChanges: (): boolean => watches.needsCompactedChanges,
     written: events.checkpointed,
   })
@@ -178,18 +236,32 @@ function drivenParts(config: NodeConfig, { restore }: LoadedReplica, parts: Guar
     transport,
     logger,
     checkpointer,
-    firstId: parts.seed * 2 ** 20,
+    firstId: seed * 2 ** 20,
   })
-  const compaction = new CompactionSchedule(state, clock, parts.historyLimit, config)
+  const compaction = new CompactionSchedule(state, clock, historyLimit, config)
   const { driver, watches } = wireDriver(
     {
-      ...parts,
+      clock,
+      digests,
+      events,
+      fastWrites,
+      logWrites,
+      memory,
+      peers,
+      raft,
+      randomBytes,
+      scheduler,
+      servingGuard,
+      spaceGuard,
+      state,
+      transport,
+      levels: peers.levels,
       checkpointer,
       compaction,
       snapshotSender,
       log: directory.logStore,
-      lifecycle: parts.notes,
-      leaderLookup: parts.clientAddressOf,
+      lifecycle: notes,
+      leaderLookup: clientAddressOf,
       installState: stateInstaller({
         state,
         directory,
@@ -203,45 +275,59 @@ function drivenParts(config: NodeConfig, { restore }: LoadedReplica, parts: Guar
   )
   const applied = new AppliedLog(state)
   for (const topic of [events.advanced, events.replaced]) topic.subscribe(applied.advanced.bind(applied))
-  parts.peers.onFailure((error) => driver.fail(error))
-  parts.memory?.onFailure((error) => driver.fail(error))
-  const snapshotReceiver = new ReplicaSnapshotReceiver({ ...parts, driver })
+  peers.onFailure((error) => driver.fail(error))
+  memory?.onFailure((error) => driver.fail(error))
+  const snapshotReceiver = new ReplicaSnapshotReceiver({ clock, directory, driver, logger, raft })
   const store = new Store(driver, config, compaction)
   return { applied, checkpointer, compaction, driver, snapshotReceiver, snapshotSender, store, watches }
 }
 
-/** Creates the components for membership changes, leadership transfer, readiness and shutdown. */
-function lifecycleParts(config: NodeConfig, parts: Driven) {
-  const { clock, directory, driver, events, notes, peers, spaceGuard } = parts
+function lifecycleParts(
+  config: NodeConfig,
+  { clientAddress, clock, logger }: ReplicaDeps,
+  { directory, events, members, notes, raft, state }: CoreParts,
+  { clientAddressOf, memory, peers, spaceGuard }: GuardParts,
+  driver: Driver,
+): LifecycleParts {
   const { electionMs, id } = config
   const { incarnation } = directory.identity
   const addresses = new PeerAddresses({
-    members: parts.members,
+    members,
     memory: directory.address,
-    clientAddress: parts.clientAddress,
+    clientAddress,
     incarnation,
     failed: (error) => driver.fail(error),
   })
-  const followers = new FollowerHealth(electionMs, parts)
+  const shared: LifecycleDeps = { clock, driver, members, notes, peers, raft, state }
+  const followers = new FollowerHealth(electionMs, { ...shared, spaceGuard })
   const memberChanges = new MemberChanges({
-    ...parts,
+    clientAddressOf,
+    clock,
+    driver,
+    members,
+    peers,
+    raft,
+    levels: peers.levels,
     followers,
-    memoryShortfall: (bytes) => voterShortfall(bytes, parts.state.machine.indexUsage, parts.memory?.status),
+    memoryShortfall: (bytes) => voterShortfall(bytes, state.machine.indexUsage, memory?.status),
     electionMs,
     ownPeerAddress: () => addresses.own,
     incarnationOf: (node) => (node === id ? incarnation : directory.peerIncarnations().get(node)),
   })
   const leadership = new LeadershipTransfer({
-    ...parts,
+    clock,
+    driver,
+    logger,
+    members,
     electionMs,
     peers: () => peers.view(),
     impairmentOf: (node) => impairmentIn(followers.reportOf(node)),
     priority: config.leaderPriority,
   })
-  const readiness = new Readiness(config, parts)
-  const departure = new Departure(config, { ...parts, followers })
-  const priority = new LeaderPriority(config, { ...parts, followers, leadership })
-  const checkLeases = leaseLimitWarning(parts.logger)
+  const readiness = new Readiness(config, { ...shared, events, peers })
+  const departure = new Departure(config, { ...shared, followers, logger })
+  const priority = new LeaderPriority(config, { ...shared, followers, leadership, logger, spaceGuard })
+  const checkLeases = leaseLimitWarning(logger)
   let checkAt = 0
   events.status.subscribe((status) => {
     checkAt = 0
@@ -261,7 +347,7 @@ function lifecycleParts(config: NodeConfig, parts: Driven) {
     priority.check()
     peers.rivals.check()
     readiness.update()
-    checkLeases(parts.state.machine.leases.size)
+    checkLeases(state.machine.leases.size)
   })
   return { addresses, memberChanges, leadership, followers, readiness, departure }
 }
