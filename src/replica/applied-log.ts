@@ -27,7 +27,8 @@ export class AppliedLog {
     if (this.#waiters.length === 0) return
     const { index } = this
     const waiters = this.#waiters
-    this.#waiters = waiters.filter(({ upTo }) => upTo > index)
+    this.#waiters = []
+    for (const waiter of waiters) if (waiter.upTo > index) this.#waiters.push(waiter)
     for (const { upTo, run } of waiters) if (upTo <= index) run()
   }
 }

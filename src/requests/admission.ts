@@ -26,9 +26,13 @@ export interface Ticket {
 }
 
 /**
- * Authenticates calls and applies the rate limits, for every API. That happens where a call arrives, rather than in the
- * router: a call there is still encoded, so refusing it is cheap, and one that takes several steps in the store is
- * never refused halfway.
+ * Applies the rate limits, for every API. That happens where a call arrives, rather than in the router: a call there is
+ * still encoded, so refusing it is cheap, and one that takes several steps in the store is never refused halfway.
+ *
+ * A single call passes `admit`. A stream of batches gets one ticket per frame. Either way, `charge` decides.
+ *
+ * A ticket's user selects the account, and serves the calls that bypass the router, such as watches. The user as whom a
+ * request runs is set only by the router, at each attempt.
  */
 export class Admission {
   readonly callers: Pick<Callers, 'userOf'>
@@ -58,6 +62,34 @@ export class Admission {
       : this.#limit(caller, callClass, user, bytes, keepWaiting)
   }
 
+  /**
+   * The ticket for the requests in one frame. It charges nothing and never waits, so that the requests stay in order:
+   * a stream waits for its password check before it serves a frame.
+   */
+  ticketFor(caller: Caller): Ticket {
+    const found = this.callers.userOf(caller)
+    const user = found instanceof Promise ? undefined : found
+    return { user, account: this.limiter.accountOf(caller, user) }
+  }
+
+  /** Charges a request of this size if its class is limited. Returns false if it must be refused. */
+  charge(caller: Caller, { account, user }: Ticket, callClass: CallClass, bytes: number): boolean {
+    return (
+      account === undefined || this.#isExempt(caller, user, callClass) || this.limiter.admit(account, bytes)
+    )
+  }
+
+  /** Counts refused requests, and returns their error. */
+  refuse(caller: Caller, account: Account, count: number): ErrorDetail {
+    if (caller.account !== undefined) caller.account.refused += count
+    return this.limiter.refusalOf(account)
+  }
+
+  #isExempt(caller: Caller, user: CallerIdentity, callClass: CallClass): boolean {
+    if (callClass === 'control') return this.limiter.isOperator(caller, user)
+    return callClass === 'probe' || callClass === 'bulk'
+  }
+
   #limit(
     caller: Caller,
     callClass: CallClass,
@@ -66,16 +98,13 @@ export class Admission {
     keepWaiting: (() => boolean) | undefined,
   ): Ticket | Promise<Ticket> {
     const { limiter } = this
-    const isExempt =
-      callClass === 'probe' ||
-      callClass === 'bulk' ||
-      (callClass === 'control' && limiter.isOperator(caller, user))
-    const account = isExempt ? undefined : limiter.accountOf(caller, user)
+    // Without an account, the response is free too.
+    const account = this.#isExempt(caller, user, callClass) ? undefined : limiter.accountOf(caller, user)
     if (account === undefined) return { user }
     if (keepWaiting !== undefined) return limiter.admitWatch(caller, user, keepWaiting).then(() => ({ user }))
-    if (limiter.admit(account, bytes)) return { user, account }
-    if (caller.account !== undefined) caller.account.refused++
-    const error = limiter.refusalOf(account)
+    const ticket = { user, account }
+    if (this.charge(caller, ticket, callClass, bytes)) return ticket
+    const error = this.refuse(caller, account, 1)
     // Respond well before the deadline, or the client could not tell that nothing was executed.
     const delayMs = Math.min(account.callDelayMs(bytes), ((caller.deadline ?? Infinity) - Date.now()) / 2)
     return {

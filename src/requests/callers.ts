@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto'
-import { ADMIN_ONLY } from '../kv/access/permissions.ts'
 import {
   EXPIRED_TOKEN,
   THROTTLED_LOGIN,
@@ -12,7 +11,6 @@ import {
 import { type AccessControl, ROOT } from '../kv/access/access-control.ts'
 import type { HeldLeases } from '../kv/types.ts'
 import type { Caller } from '../rpc/message-stream.ts'
-import type { ErrorDetail } from '../wire/error-detail.ts'
 import { hashPassword, verifyPassword } from '../wire/access-control.ts'
 import { RENEWABLE_TOKEN_TTL_MS, type TokenUser, verifyToken } from '../wire/token.ts'
 import { claimedExpiry, type ExternalTokens } from './issuers/external-tokens.ts'
@@ -166,12 +164,6 @@ export class Callers {
   tokenOf({ authorization = '' }: Caller): TokenUser | undefined {
     const holder = this.#verifyToken(authorization)
     return typeof holder === 'object' ? holder : undefined
-  }
-
-  /** Resolves to an error if the caller may not administer the cluster; otherwise to undefined. */
-  async refusalOf(caller: Caller): Promise<ErrorDetail | undefined> {
-    const user = await this.userOf(caller)
-    return this.#source.accessControl.refusalOf(user, ADMIN_ONLY)
   }
 
   /** Verifies a bearer token (RFC 6750). Returns undefined if the header has none. */

@@ -106,12 +106,11 @@ export function wireApis(env: ApiEnvironment, deps: ApiDeps): Apis {
   // During a leadership transfer, client requests wait here, so clients need not look for another node yet.
   replica.events.status.observe(({ transferring }) => transferring === true || clusterChanged())
   const atLeader = {
-    members: membersAtLeader(replica, callers, loaded.directory.identity),
-    transfer: transferAtLeader(replica, callers),
+    members: membersAtLeader(replica, loaded.directory.identity),
+    transfer: transferAtLeader(replica),
   }
   const clients = new ClusterClients({
     accounts,
-    callers,
     channels,
     clock,
     id,
@@ -175,7 +174,7 @@ function balsaApis(
       ...Object.values(KV_METHODS),
       ...Object.values(atLeader),
       ...INSPECTION_METHODS,
-      ...limitMethods(replica, callers),
+      ...limitMethods(replica),
       ...clients.methods(),
       ...deps.features.flatMap(({ methods = [] }) => methods),
     ]),
@@ -195,7 +194,7 @@ function balsaApis(
   const forClients = balsaApi(
     [
       ...shared,
-      ...unaryRoutes(router, replica.applied, [localLogLevel(id, logger, callers)]),
+      ...unaryRoutes(router, replica.applied, [localLogLevel(id, logger, replica)]),
       probe(Status, (request) => status.exact(request as StatusRequest)),
     ],
     [

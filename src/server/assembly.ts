@@ -90,7 +90,6 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
   const features = featuresOf({
     archiveIo,
     author,
-    callers,
     channels,
     clock,
     config,

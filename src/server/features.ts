@@ -8,7 +8,6 @@ import type { Clock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import type { LoadedReplica } from '../replica/loading.ts'
 import type { Replica } from '../replica/replica.ts'
-import type { Callers } from '../requests/callers.ts'
 import type { CallObserver } from '../requests/interceptors.ts'
 import type { PeerChannels } from '../requests/peer-channels.ts'
 import type { Method } from '../requests/request.ts'
@@ -46,7 +45,6 @@ export interface FeatureDeps {
   readonly config: NodeConfig
   readonly loaded: LoadedReplica
   readonly replica: Replica
-  readonly callers: Callers
   readonly channels: PeerChannels
   readonly author: BaseAuthor
   readonly clock: Clock
@@ -79,15 +77,7 @@ export function featuresOf(deps: FeatureDeps): Features {
   }
 }
 
-function archive({
-  archiveIo,
-  author,
-  callers,
-  clock,
-  config,
-  logger,
-  replica,
-}: FeatureDeps): Features['archive'] {
+function archive({ archiveIo, author, clock, config, logger, replica }: FeatureDeps): Features['archive'] {
   const manager = new ArchiveManager({
     ...archiveIo,
     author,
@@ -99,7 +89,7 @@ function archive({
   const method = { path: setArchiveMethod.path, request: setArchiveRequest, response: archiveStatus }
   return {
     manager,
-    methods: [operatorMethod(replica, callers, method, (request) => manager.set(request))],
+    methods: [operatorMethod(replica, method, (request) => manager.set(request))],
     status: () => ({ archive: manager.status }),
     start: () => manager.start(),
     drain: () => manager.flush(),
@@ -109,7 +99,6 @@ function archive({
 
 function standby({
   author,
-  callers,
   clock,
   config,
   logger,
@@ -126,7 +115,7 @@ function standby({
   const method = { path: followMethod.path, request: followRequest, response: followResponse }
   return {
     manager,
-    methods: [operatorMethod(replica, callers, method, (request) => manager.handle(request))],
+    methods: [operatorMethod(replica, method, (request) => manager.handle(request))],
     status: () => ({ follow: manager.status }),
     start: () => manager.start(),
     stop: () => manager.stop(),

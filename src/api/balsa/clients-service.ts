@@ -19,13 +19,12 @@ import {
   type KillClientResponse,
 } from '../../wire/clients.ts'
 import { type ErrorDetail, refusal, toError } from '../../wire/error-detail.ts'
-import type { Callers } from '../../requests/callers.ts'
 import { operatorRefusal, expectedDetail } from './operator-method.ts'
 import type { PeerChannels } from '../../requests/peer-channels.ts'
 import type { Method } from '../../requests/request.ts'
 import type { ClientActivity } from '../../telemetry/clients/client-activity.ts'
 import { mergeReports, nodeReport, restrictReport } from '../../telemetry/clients/reports.ts'
-import { nameOf } from '../../kv/access/identity.ts'
+import { nameOf, type CallerIdentity } from '../../kv/access/identity.ts'
 
 /** How long to wait for another node, in milliseconds. */
 const PEER_TIMEOUT_MS = 2000
@@ -33,9 +32,9 @@ const PEER_TIMEOUT_MS = 2000
 /** The clients of the whole cluster. Both methods check the caller's permissions, and reject with a BalsaError. */
 export interface ClientDirectory {
   /** Returns what the caller may see. */
-  report(request: ClientsRequest, caller: Caller): Promise<ClientsReport>
+  report(request: ClientsRequest, viewer: CallerIdentity): Promise<ClientsReport>
   /** Closes a connection on any node. Resolves to false if there is no such connection. */
-  kill(id: string, caller: Caller): Promise<boolean>
+  kill(id: string, caller: Caller, user: CallerIdentity): Promise<boolean>
 }
 
 export interface ClientDirectoryDeps {
@@ -43,7 +42,6 @@ export interface ClientDirectoryDeps {
   readonly replica: Pick<Replica, 'accessControl' | 'servingGuard' | 'watches'>
   readonly members: Pick<Members, 'others'>
   readonly channels: Pick<PeerChannels, 'invoke'>
-  readonly callers: Pick<Callers, 'userOf' | 'refusalOf'>
   readonly accounts: ClientAccounts
   readonly activity: ClientActivity
   readonly clock: Clock
@@ -66,21 +64,20 @@ export class ClusterClients implements ClientDirectory {
     return [
       method<ClientsRequest, ClientsReport>(
         { path: clientsMethod.path, request: clientsRequest, response: clientsReport },
-        async (request, caller) =>
-          caller.isNode ? this.#localReport(request) : this.report(request, caller),
+        async (request, caller, user) =>
+          caller.isNode ? this.#localReport(request) : this.report(request, user),
       ),
       method<KillClientRequest, KillClientResponse>(
         { path: killClientMethod.path, request: killClientRequest, response: killClientResponse },
-        async ({ id }, caller) => ({
-          killed: caller.isNode ? this.#killLocal(id) : await this.kill(id, caller),
+        async ({ id }, caller, user) => ({
+          killed: caller.isNode ? this.#killLocal(id) : await this.kill(id, caller, user),
         }),
       ),
     ]
   }
 
-  async report({ limit, user: wanted }: ClientsRequest, caller: Caller): Promise<ClientsReport> {
-    const { callers, channels, members, replica } = this.#deps
-    const viewer = await callers.userOf(caller)
+  async report({ limit, user: wanted }: ClientsRequest, viewer: CallerIdentity): Promise<ClientsReport> {
+    const { channels, members, replica } = this.#deps
     // Without the cluster's data, a node cannot determine whether a login is required.
     throwIf(replica.servingGuard.refusal ?? replica.accessControl.refusalOf(viewer, ANY_USER))
     const user = replica.accessControl.refusalOf(viewer, ADMIN_ONLY) === undefined ? wanted : nameOf(viewer)
@@ -94,9 +91,9 @@ export class ClusterClients implements ClientDirectory {
     return mergeReports([this.#localReport({ limit, user }), ...(await Promise.all(remote))], limit)
   }
 
-  async kill(id: string, caller: Caller): Promise<boolean> {
-    const { callers, channels, logger, members, replica } = this.#deps
-    throwIf(replica.servingGuard.refusal ?? (await operatorRefusal(replica, callers, caller)))
+  async kill(id: string, caller: Caller, user: CallerIdentity): Promise<boolean> {
+    const { channels, logger, members, replica } = this.#deps
+    throwIf(replica.servingGuard.refusal ?? operatorRefusal(replica, caller, user))
     const node = id.slice(0, id.lastIndexOf('-'))
     const { killed } = members.others.has(node)
       ? await channels.invoke(killClientMethod, { id }, node, PEER_TIMEOUT_MS).catch((error: unknown) => {
@@ -104,11 +101,7 @@ export class ClusterClients implements ClientDirectory {
           throw toError(refusal('UNAVAILABLE', message), { write: false })
         })
       : { killed: this.#killLocal(id) }
-    if (killed)
-      logger.info(
-        { client: id, user: nameOf(await callers.userOf(caller)), address: caller.address },
-        'killed a client',
-      )
+    if (killed) logger.info({ client: id, user: nameOf(user), address: caller.address }, 'killed a client')
     return killed
   }
 
@@ -132,14 +125,14 @@ export class ClusterClients implements ClientDirectory {
 
 function method<Body, Result>(
   codecs: Pick<Method<Body, Result>, 'path' | 'request' | 'response'>,
-  run: (body: Body, caller: Caller) => Promise<Result>,
+  run: (body: Body, caller: Caller, user: CallerIdentity) => Promise<Result>,
 ): Method<Body, Result> {
   return {
     ...codecs,
     kind: 'other',
     class: 'control',
     execute(request) {
-      return run(request.body, request.caller).then(
+      return run(request.body, request.caller, request.user).then(
         (result) => request.succeed(result),
         (error: unknown) => request.fail(expectedDetail(error)),
       )

@@ -12,7 +12,6 @@ import {
 } from '../../wire/cluster.ts'
 import { transferMethod } from '../../wire/services.ts'
 import { ActivityRecorder } from '../../telemetry/activity.ts'
-import type { Callers } from '../../requests/callers.ts'
 import type { RequestMeter } from '../../requests/request-meter.ts'
 import type { Method } from '../../requests/request.ts'
 import type { NodeConfig } from '../../config/config.ts'
@@ -22,6 +21,7 @@ import { notLeader } from '../../replica/refusals.ts'
 import type { ReplicaView, Replica } from '../../replica/replica.ts'
 import { healthOf, type NodeCondition } from '../../replica/health/conditions.ts'
 import { expectedDetail } from './operator-method.ts'
+import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 
 /** Information about this node that the replica does not have. */
 export interface NodeDescription {
@@ -81,8 +81,7 @@ export function statusReaders(
 
 /** `Cluster.TransferLeadership`: the leader hands leadership to another node. */
 export function transferAtLeader(
-  replica: Pick<Replica, 'leaderHint' | 'leadership' | 'status'>,
-  callers: Pick<Callers, 'refusalOf'>,
+  replica: Pick<Replica, 'accessControl' | 'leaderHint' | 'leadership' | 'status'>,
 ): Method<TransferLeadershipRequest, TransferLeadershipResponse> {
   return {
     path: transferMethod.path,
@@ -97,13 +96,12 @@ export function transferAtLeader(
         request.fail(notLeader(replica.status, () => leader.clientAddress))
         return
       }
-      return callers.refusalOf(request.caller).then((refusal) => {
-        if (refusal !== undefined) return request.fail(refusal)
-        return replica.leadership.transferTo(to === '' ? undefined : to).then(
-          (newLeader) => request.succeed(newLeader),
-          (error: unknown) => request.fail(expectedDetail(error)),
-        )
-      })
+      const refusal = replica.accessControl.refusalOf(request.user, ADMIN_ONLY)
+      if (refusal !== undefined) return request.fail(refusal)
+      return replica.leadership.transferTo(to === '' ? undefined : to).then(
+        (newLeader) => request.succeed(newLeader),
+        (error: unknown) => request.fail(expectedDetail(error)),
+      )
     },
   }
 }

@@ -14,20 +14,17 @@ import { prefixEnd } from '../../wire/range.ts'
 import { limitsMethod, setLimitMethod } from '../../wire/services.ts'
 import type { CommandResult } from '../../wire/types.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
-import type { Callers } from '../../requests/callers.ts'
 import { operatorMethod } from './operator-method.ts'
 import type { Method } from '../../requests/request.ts'
 import type { CallerIdentity } from '../../kv/access/identity.ts'
 
 /** Cluster.SetLimit, the only way to change a quota or a rate limit, and Cluster.Limits. Both run on the leader. */
-export function limitMethods(replica: Replica, callers: Callers): Method<unknown, unknown>[] {
+export function limitMethods(replica: Replica): Method<unknown, unknown>[] {
   const set = operatorMethod(
     replica,
-    callers,
     { path: setLimitMethod.path, request: accessChange, response: emptyMessage },
-    async (change, caller): Promise<object | ErrorDetail> => {
+    async (change, user): Promise<object | ErrorDetail> => {
       if (!isLimitAction(change.action)) return invalid('SetLimit only changes quotas and rate limits')
-      const user = await callers.userOf(caller)
       const command = commandOf(NO_SESSION, { type: 'rights', ...change })
       return new Promise<CommandResult | ErrorDetail>((resolve) =>
         replica.store.write(command, { user, succeed: resolve, fail: resolve }),

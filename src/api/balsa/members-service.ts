@@ -10,8 +10,8 @@ import {
   type MembersResponse,
 } from '../../wire/members.ts'
 import { membersMethod } from '../../wire/services.ts'
-import type { Callers } from '../../requests/callers.ts'
 import type { Method } from '../../requests/request.ts'
+import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 
 /** The cluster that the node belongs to. */
 export interface ClusterName {
@@ -21,8 +21,7 @@ export interface ClusterName {
 
 /** `Cluster.Members`: lists and changes the members, on the leader. */
 export function membersAtLeader(
-  replica: Pick<Replica, 'leaderHint' | 'machine' | 'memberChanges' | 'status'>,
-  callers: Pick<Callers, 'refusalOf'>,
+  replica: Pick<Replica, 'accessControl' | 'leaderHint' | 'machine' | 'memberChanges' | 'status'>,
   cluster: ClusterName,
 ): Method<MembersRequest, MembersResponse> {
   const { memberChanges } = replica
@@ -39,7 +38,7 @@ export function membersAtLeader(
         return
       }
       const change = async (): Promise<ErrorDetail | undefined> =>
-        (await callers.refusalOf(request.caller)) ??
+        replica.accessControl.refusalOf(request.user, ADMIN_ONLY) ??
         wildcardRefusal(request.body) ??
         (await memberChanges.change(request.body))
       const changed = request.body.changes.length > 0 ? change() : Promise.resolve(undefined)

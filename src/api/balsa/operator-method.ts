@@ -2,9 +2,10 @@ import { BalsaError, StopError } from '../../errors.ts'
 import { notLeader } from '../../replica/refusals.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { detailFrom, type ErrorDetail, refusal } from '../../wire/error-detail.ts'
-import type { Callers } from '../../requests/callers.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import type { Method } from '../../requests/request.ts'
+import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
+import type { CallerIdentity } from '../../kv/access/identity.ts'
 
 /**
  * Creates a leader method that makes nodes write files, contact other machines or limit clients. It requires the root role or, with
@@ -14,24 +15,27 @@ import type { Method } from '../../requests/request.ts'
  */
 export function operatorMethod<Request, Result extends object>(
   replica: Pick<Replica, 'leaderHint' | 'accessControl' | 'status'>,
-  callers: Pick<Callers, 'refusalOf'>,
   method: Pick<Method<Request, Result>, 'path' | 'request' | 'response'>,
-  run: (request: Request, caller: Caller) => Promise<Result | ErrorDetail>,
+  run: (request: Request, user: CallerIdentity) => Promise<Result | ErrorDetail>,
 ): Method<Request, Result> {
-  async function handle(request: Request, caller: Caller): Promise<Result | ErrorDetail> {
+  async function handle(
+    request: Request,
+    caller: Caller,
+    user: CallerIdentity,
+  ): Promise<Result | ErrorDetail> {
     // A follower checks before forwarding, because only it knows where the call came from.
-    const denied = await operatorRefusal(replica, callers, caller)
+    const denied = operatorRefusal(replica, caller, user)
     if (denied !== undefined) return denied
     if (replica.status.role !== 'leader')
       return notLeader(replica.status, () => replica.leaderHint()?.clientAddress ?? '')
-    return run(request, caller)
+    return run(request, user)
   }
   return {
     ...method,
     kind: 'other',
     class: 'control',
     async execute(request) {
-      const result = await handle(request.body, request.caller).catch(expectedDetail)
+      const result = await handle(request.body, request.caller, request.user).catch(expectedDetail)
       if ('notExecuted' in result) request.fail(result)
       else request.succeed(result)
     },
@@ -49,13 +53,13 @@ export function expectedDetail(error: unknown): ErrorDetail {
   throw error
 }
 
-/** Resolves to an error unless the caller has the root role or, with access control off, is on this machine. */
-export async function operatorRefusal(
+/** Returns an error unless the caller has the root role or, with access control off, is on this machine. */
+export function operatorRefusal(
   replica: Pick<Replica, 'accessControl'>,
-  callers: Pick<Callers, 'refusalOf'>,
   caller: Caller,
-): Promise<ErrorDetail | undefined> {
-  const denied = await callers.refusalOf(caller)
+  user: CallerIdentity,
+): ErrorDetail | undefined {
+  const denied = replica.accessControl.refusalOf(user, ADMIN_ONLY)
   if (denied !== undefined) return denied
   if (!replica.accessControl.enabled && !caller.isLocal && !caller.forwarded) {
     return refusal(

@@ -29,7 +29,7 @@ export function clientMethods({
       // The directory divides its limit among the load columns.
       const report = await directory.report(
         { limit: wantsBusiest ? limit * LOAD_COLUMNS.length : MAX_SEARCHED_CLIENTS },
-        caller,
+        caller.user,
       )
       const direction = isLoad === reverse ? 1 : -1
       const valueOf = sort === 'load' ? loadAmong(report.clients) : (client: ClientInfo) => client[sort]
@@ -54,7 +54,7 @@ export function clientMethods({
 
     async killClient({ id }, caller) {
       if (typeof id !== 'string') throw new InvalidArgumentError('"id" must be a string')
-      return { killed: await directory.kill(id, caller) }
+      return { killed: await directory.kill(id, caller, caller.user) }
     },
   }
 }

@@ -18,7 +18,6 @@ export function clusterMethods({
   description,
   replica,
   router,
-  callers,
   channels,
   readStatus,
   clock,
@@ -30,7 +29,7 @@ export function clusterMethods({
     fetchStatus: (id, request, timeoutMs) =>
       id === config.id ? readStatus(request) : channels.invoke(statusMethod, request, id, timeoutMs),
   })
-  const transfer = transferAtLeader(replica, callers)
+  const transfer = transferAtLeader(replica)
   return {
     async cluster({ sinceMs = Infinity }, { user }) {
       if (typeof sinceMs !== 'number' || sinceMs < 0)

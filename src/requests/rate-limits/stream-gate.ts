@@ -6,7 +6,7 @@ import { WireError } from '../../wire/protobuf.ts'
 import type { Command } from '../../wire/types.ts'
 import { type Account, REFUSAL_MS } from './account.ts'
 import type { RateLimiter } from './limiter.ts'
-import type { Admission } from '../admission.ts'
+import type { Admission, CallClass } from '../admission.ts'
 import { methodOfRead } from '../kv-methods.ts'
 
 /** How long later writes wait for the retry of a refused one, in milliseconds. Covers the longest delay and hint. */
@@ -33,8 +33,8 @@ interface Gap {
 }
 
 /**
- * Admission for the requests on a client's Exchange stream, a frame at a time. The stream is never paused, so probes
- * pass immediately.
+ * Takes the requests on a client's Exchange stream through `Admission`, a frame at a time. The stream is never paused,
+ * so probes pass immediately.
  *
  * After a refused write, the session's later writes are refused until it is retried or abandoned. Otherwise one that
  * was already on its way could get the next token, and overtake it.
@@ -64,27 +64,18 @@ export class StreamGate {
 
   /** Returns the requests of a frame that may run, and responds to the others. */
   filter(requests: ClientRequest[], frameBytes: number): ClientRequest[] {
-    const limiter = this.#limiter
-    const user = this.#admission.callers.userOf(this.#caller)
-    const account = (this.#account = limiter.accountOf(
-      this.#caller,
-      user instanceof Promise ? undefined : user,
-    ))
+    const ticket = this.#admission.ticketFor(this.#caller)
+    const account = (this.#account = ticket.account)
     if (account === undefined) return requests
     const bytes = frameBytes / requests.length
     const refused: number[] = []
     const admitted = requests.filter(({ id, body }) => {
-      if (body.type === 'read' && methodOfRead(body).class === 'probe') return true
-      if (body.type === 'hold') {
-        // An empty copy is a ping.
-        if (body.command.length === 0 || limiter.admit(account, body.command.length)) return true
-        this.#stream.held(undefined, id)
-        return false
-      }
-      const isAdmitted =
-        body.type === 'command' ? this.#admitWrite(account, body.command) : limiter.admit(account, bytes)
-      if (!isAdmitted) refused.push(id)
-      return isAdmitted
+      const size = 'command' in body ? body.command.length : bytes
+      const charge = (): boolean => this.#admission.charge(this.#caller, ticket, classOf(body), size)
+      if (body.type === 'command' ? this.#admitInOrder(account, body.command, charge) : charge()) return true
+      if (body.type === 'hold') this.#stream.held(undefined, id)
+      else refused.push(id)
+      return false
     })
     if (refused.length > 0) this.#refuse(account, refused, refused.length * bytes)
     return admitted
@@ -97,14 +88,14 @@ export class StreamGate {
     this.#account?.bytes.take(bytes - free)
   }
 
-  #admitWrite(account: Account, encoded: Uint8Array): boolean {
+  #admitInOrder(account: Account, encoded: Uint8Array, charge: () => boolean): boolean {
     if (this.#gap !== undefined && account.now >= this.#gap.expiresAt) this.#gap = undefined
     const gap = this.#gap
-    if (gap === undefined && this.#limiter.admit(account, encoded.length)) return true
+    if (gap === undefined && charge()) return true
     const { session = 0, sequence = 0, firstUnacked = 0 } = commandIn(encoded) ?? {}
     const expiresAt = account.now + RETRY_WAIT_MS
     if (gap?.session !== session) {
-      if (gap !== undefined && this.#limiter.admit(account, encoded.length)) return true
+      if (gap !== undefined && charge()) return true
       if (session !== 0) this.#gap = { session, next: sequence, last: sequence, expiresAt }
       return false
     }
@@ -115,15 +106,14 @@ export class StreamGate {
       return false
     }
     gap.expiresAt = expiresAt
-    if (!this.#limiter.admit(account, encoded.length)) return false
+    if (!charge()) return false
     if (sequence === gap.next) gap.next++
     if (gap.next > gap.last) this.#gap = undefined
     return true
   }
 
   #refuse(account: Account, ids: readonly number[], bytes: number): void {
-    if (this.#caller.account !== undefined) this.#caller.account.refused += ids.length
-    const error = this.#limiter.refusalOf(account)
+    const error = this.#admission.refuse(this.#caller, account, ids.length)
     const delayMs = account.refusalDelayMs(ids.length * REFUSAL_MS.batched + bytes * REFUSAL_MS.perByte)
     const send = (): void => {
       this.#delayed -= ids.length
@@ -134,6 +124,12 @@ export class StreamGate {
     if (delayMs < 1 || this.#delayed > MAX_DELAYED) send()
     else this.#limiter.clock.after(delayMs, send)
   }
+}
+
+function classOf(body: ClientRequest['body']): CallClass {
+  if (body.type === 'read') return methodOfRead(body).class
+  // An empty copy of a fast write is a ping.
+  return body.type === 'hold' && body.command.length === 0 ? 'probe' : 'write'
 }
 
 function commandIn(encoded: Uint8Array): Command | undefined {
