@@ -1,13 +1,15 @@
-import type { IncomingListener, IncomingStream, StreamStatus } from './message-stream.ts'
+import type { IncomingListener, IncomingStream, MessageListener, StreamStatus } from './message-stream.ts'
 import { internalStatus } from './grpc-errors.ts'
 
-/** Wraps a stream's listener, so that an error in it fails only that stream. */
+type Listener = MessageListener & Partial<IncomingListener>
+
+/** Wraps a listener, so that an error in it fails only the client's stream that it serves. */
 export class GuardedListener implements IncomingListener {
   readonly countsRequests: boolean
-  readonly #listener: IncomingListener
+  readonly #listener: Listener
   readonly #stream: Pick<IncomingStream, 'fail'>
 
-  constructor(listener: IncomingListener, stream: Pick<IncomingStream, 'fail'>) {
+  constructor(listener: Listener, stream: Pick<IncomingStream, 'fail'>) {
     this.countsRequests = listener.countsRequests === true
     this.#listener = listener
     this.#stream = stream
@@ -30,7 +32,7 @@ export class GuardedListener implements IncomingListener {
   }
 
   ended(): void {
-    this.#notify(() => this.#listener.ended())
+    this.#notify(() => this.#listener.ended?.())
   }
 
   closed(status: StreamStatus | undefined): void {

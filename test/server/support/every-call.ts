@@ -4,6 +4,10 @@ import { loadEtcdProtos } from '../../../src/api/etcd/messages.ts'
 import { BalsaClient } from '../../../src/index.ts'
 import type { Channel } from '../../../src/rpc/channel.ts'
 import { loadProtos } from '../../../src/wire/proto.ts'
+import { encodeClientFrame, encodeClientHello } from '../../../src/wire/frames.ts'
+import { encodeCommand } from '../../../src/wire/command.ts'
+import { commandOf, NO_SESSION } from '../../../src/wire/unary/header.ts'
+import { exchangeMethod } from '../../../src/wire/services.ts'
 
 export interface Target {
   readonly address: string
@@ -48,6 +52,25 @@ function grpcCall({ path, requestSerialize }: MethodDefinition<object, object>):
     })
 }
 
+/** A write and the copy of a fast write, on a stream that a follower relays to the leader. */
+const relayedCall: Call = ({ channel, token }) =>
+  new Promise((closed) => {
+    const stream = channel.stream(exchangeMethod.path, { message() {}, closed }, [
+      ['authorization', `Bearer ${token}`],
+    ])
+    const command = encodeCommand(commandOf(NO_SESSION, { type: 'delete', key: Buffer.from('relayed') }))
+    stream.send(
+      encodeClientHello({ protocolMin: 1, protocolMax: 1, clusterId: Buffer.alloc(0), forward: true }),
+    )
+    stream.send(
+      encodeClientFrame([
+        { id: 1, body: { type: 'command', command } },
+        { id: 2, body: { type: 'hold', command } },
+      ]),
+    )
+    stream.end()
+  })
+
 function httpCall(path: string, body?: object): Call {
   return async ({ address, token }) => {
     const origin = `http://${address}`
@@ -87,6 +110,7 @@ export function everyCall(): Map<string, Call> {
     ...[...gateway, ...webConsole].map(
       (path) => [path, httpCall(path, { ...FIELDS, to: 'unknown' })] as const,
     ),
+    ['a relayed stream', relayedCall],
     ['library: put', libraryCall((client) => client.put(TEXT, TEXT))],
     ['library: scan', libraryCall((client) => client.scan({ prefix: TEXT }).toArray())],
     ['library: watch', libraryCall(watchPut)],

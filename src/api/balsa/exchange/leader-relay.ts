@@ -22,6 +22,8 @@ import type { StreamGate } from '../../../requests/rate-limits/stream-gate.ts'
 import type { FrameResponder } from './frame-responder.ts'
 import type { ExchangeHost } from './host.ts'
 import { REQUESTS_PER_SLICE, SHORT_FRAME_BYTES, splitFrame } from './slices.ts'
+import { guarded } from '../../../error-handler.ts'
+import { GuardedListener } from '../../../rpc/guarded-listener.ts'
 
 /** The client's side of a relay. */
 interface RelayedClient {
@@ -55,7 +57,10 @@ export class LeaderRelay implements MessageListener {
     this.#host = host
     this.#relayed = client
     this.#client = client.stream
-    this.#leader = host.channels.to(leader).stream(exchangeMethod.path, this, callerHeaders(client.caller))
+    const listener = new GuardedListener(this, client.stream)
+    this.#leader = host.channels
+      .to(leader)
+      .stream(exchangeMethod.path, listener, callerHeaders(client.caller))
     this.#toLeader(encodeClientHello({ ...hello, forward: false, wantsApplied: true }))
   }
 
@@ -133,7 +138,8 @@ export class LeaderRelay implements MessageListener {
       if (this.#client.unsentBytes > MAX_RELAYED_BYTES) this.#leader.pause()
     } else if (upTo > this.#host.replica.applied.index) {
       this.#leader.pause()
-      this.#cancelWait = this.#host.replica.applied.whenReached(upTo, () => this.#releaseHeld())
+      const release = guarded(() => this.#releaseHeld(), this.#relayed.responder.abort)
+      this.#cancelWait = this.#host.replica.applied.whenReached(upTo, release)
     }
   }
 
