@@ -105,6 +105,8 @@ const ACCESS: readonly Change[] = [
   ['role add web', 'role', /web +none/],
   ['role grant web read a/ --prefix', 'role', /read +a\/ --prefix/],
   ['role revoke web a/ --prefix', 'role', /web +none/],
+  ['role grant web write --all', 'role', /web +write/],
+  ['role revoke web --all', 'role', /web +none/],
   ['user add root old', 'user', /^root/m],
   ['user add ada --no-password', 'user', /^ada/m],
   ['user grant ada web', 'user', /^ada +web/m],
