@@ -17,6 +17,11 @@ export function formatBytes(count: number): string {
   return `${unit === 0 ? value : value.toPrecision(3)} ${units[unit]}`
 }
 
+/** Formats a size in MiB, so that it is easy to compare with a limit. */
+export function formatMebibytes(bytes: number): string {
+  return `${(bytes / (1024 * 1024)).toFixed(1)} MiB`
+}
+
 const UNITS = Object.freeze([
   ['d', 86_400_000],
   ['h', 3_600_000],

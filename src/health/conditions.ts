@@ -1,81 +1,265 @@
-/** A node's health in a word or two. */
-export type Condition =
-  | 'serving'
-  | 'connected'
-  | 'unreachable'
-  | 'no leader'
-  | 'disk low'
-  | 'memory low'
-  | 'alarm'
-  | 'other cluster'
-  | 'two clusters'
-
-/** The end of the health message of a member in whose place another cluster's node responds. */
-export const IN_OTHER_CLUSTER = 'belongs to another cluster'
-
-/** The kinds of problem that leave a node's health at `serving`. */
-type MinorCondition =
-  'no writes' | 'disk slow' | 'behind' | 'quota' | 'rate limit' | 'archive' | 'standby' | 'certificate'
-
-export type ConditionKind = Exclude<Condition, 'serving'> | MinorCondition
+import { formatElapsed, formatMebibytes } from '../format.ts'
+import type { Finding, FindingKind } from './findings.ts'
+import { describeArchive, describeStandby } from './summaries.ts'
 
 /** A refusal or a slow write counts as a condition for this many milliseconds. */
 export const RECENT_MS = 15_000
 
-/**
- * Every condition, with its effect and its remedy. The runbook in docs/operations.md repeats this table, which a test
- * enforces. Commands are in backticks.
- */
-export const CONDITIONS: Readonly<Record<ConditionKind, { effect: string; remedy?: string }>> = Object.freeze(
-  {
-    'no leader': { effect: 'Only stale reads work.' },
-    unreachable: {
-      effect: 'The cluster tolerates one failure less.',
-      remedy:
-        'Check the log of each unreachable node, and restart it. If it is permanently lost, replace it: see `balsa help members`.',
-    },
-    connected: { effect: 'The node serves nothing until it is a member and has the data.' },
-    behind: { effect: 'The node is not ready, and is not chosen as the leader.' },
-    'disk low': {
-      effect: 'The node is not chosen as the leader, and may fill up and exit.',
-      remedy:
-        'Free space or expand the disk. `balsa status --disk` shows disk usage, and `balsa compact` deletes old history.',
-    },
-    'no writes': { effect: 'Writes that need space fail, because too many voters are low on disk space.' },
-    'memory low': {
-      effect: 'New keys and leases are refused.',
-      remedy: 'Delete keys, run `balsa compact`, or restart the affected node with a higher memory limit.',
-    },
-    'disk slow': {
-      effect: 'Writes wait for this node if the majority needs it.',
-      remedy: 'Stop other heavy users of the slow disk, or move the node to a faster one.',
-    },
-    quota: {
-      effect: 'Writes under a prefix are refused.',
-      remedy: 'Delete keys or raise the quota: see `balsa quota ls`.',
-    },
-    'rate limit': {
-      effect: "A client's requests are refused or delayed.",
-      remedy: 'Slow the client down or raise its limit: see `balsa clients` and `balsa rate-limit ls`.',
-    },
-    archive: { effect: 'Recent changes cannot be restored, and compactions may be refused.' },
-    standby: { effect: 'A promotion would lose recent changes.' },
-    certificate: { effect: 'Connections fail once it expires.' },
-    alarm: {
-      effect: 'Data is damaged or has diverged, so reads may be wrong.',
-      remedy:
-        'Take a backup, and keep the data directories of all nodes. Run `balsa recover --data DIR` on a stopped node to see what can be repaired.',
-    },
-    'two clusters': { effect: 'Clients may write to different clusters.' },
-    'other cluster': {
-      effect: 'The node is lost to this cluster.',
-      remedy:
-        'Decide which cluster to keep. Stop the nodes of the other one, and start them with empty data directories.',
-    },
-  },
-)
+/** The members of etcd's `AlarmType` enum, in the order in which they are reported. */
+export const ETCD_ALARMS = Object.freeze(['NOSPACE', 'CORRUPT'] as const)
 
-/** Undefined if the problem's own message says what to do, or a newer node has reported an unknown kind. */
+export type EtcdAlarm = (typeof ETCD_ALARMS)[number]
+
+/** The names of the checks in /readyz. */
+export type ReadinessCheck = 'node' | 'leader' | 'state' | 'replication'
+
+/** What follows from a kind of finding. */
+interface Rule {
+  /**
+   * - `conditions`: the node lists it in its status and in `balsa_condition`.
+   * - `health`: likewise, and it replaces `serving` as the node's `health`. Clients up to 0.3.0 classify that text by
+   *   its first words, so those must stay. They would take any new kind there for an alarm.
+   * - `cluster`: only the status of a cluster has it, because a node cannot observe it in itself.
+   * - `readiness`: a normal step of starting or stopping, which only /readyz explains.
+   */
+  readonly shownIn: 'health' | 'conditions' | 'cluster' | 'readiness'
+  readonly fails?: ReadinessCheck
+  readonly etcdAlarm?: EtcdAlarm
+  /** Listed once among a cluster's problems, however many nodes report it. */
+  readonly isClusterWide?: true
+  /** Clients derive it from another field of the status, which older nodes also report. */
+  readonly hasOwnField?: true
+  readonly effect?: string
+  /** Absent if the text says what to do. Commands are in backticks. */
+  readonly remedy?: string
+}
+
+interface Row<Kind extends FindingKind> extends Rule {
+  readonly text: (finding: Finding<Kind>) => string
+  /** The text in /readyz and in refusals, if it differs. */
+  readonly reason?: (finding: Finding<Kind>) => string
+}
+
+type Table = { readonly [Kind in FindingKind]: Row<Kind> }
+
+const ROWS = {
+  'no leader': {
+    shownIn: 'health',
+    fails: 'leader',
+    text: describeNoLeader,
+    effect: 'Only stale reads work.',
+  },
+  unreachable: {
+    shownIn: 'cluster',
+    text: ({ detail }) => (detail === undefined ? 'unreachable' : `unreachable: ${detail}`),
+    effect: 'The cluster tolerates one failure less.',
+    remedy:
+      'Check the log of each unreachable node, and restart it. If it is permanently lost, replace it: see `balsa help members`.',
+  },
+  connected: {
+    shownIn: 'health',
+    fails: 'state',
+    text: (finding) => `connected, but ${describeNotServing(finding)}`,
+    reason: describeNotServing,
+    effect: 'The node serves nothing until it is a member and has the data.',
+  },
+  behind: {
+    shownIn: 'conditions',
+    fails: 'replication',
+    text: ({ entries }) => `catching up: ${entries} log entries behind the leader`,
+    effect: 'The node is not ready, and is not chosen as the leader.',
+  },
+  'disk low': {
+    shownIn: 'health',
+    etcdAlarm: 'NOSPACE',
+    text: ({ freeBytes }) => `low on disk space, ${formatMebibytes(freeBytes)} left: no writes`,
+    effect: 'The node is not chosen as the leader, and may fill up and exit.',
+    remedy:
+      'Free space or expand the disk. `balsa status --disk` shows disk usage, and `balsa compact` deletes old history.',
+  },
+  'no writes': {
+    shownIn: 'conditions',
+    etcdAlarm: 'NOSPACE',
+    isClusterWide: true,
+    text: () => 'Writes are refused, because too many voters are low on disk space.',
+    effect: 'Writes that need space fail, because too many voters are low on disk space.',
+  },
+  'memory low': {
+    shownIn: 'health',
+    etcdAlarm: 'NOSPACE',
+    text: ({ node, limitBytes }) => `low on memory, ${node} has ${formatMebibytes(limitBytes)}: no new keys`,
+    effect: 'New keys and leases are refused.',
+    remedy: 'Delete keys, run `balsa compact`, or restart the affected node with a higher memory limit.',
+  },
+  'disk slow': {
+    shownIn: 'conditions',
+    text: ({ writeMs }) => `a write to the log took ${formatElapsed(writeMs)}`,
+    effect: 'Writes wait for this node if the majority needs it.',
+    remedy: 'Stop other heavy users of the slow disk, or move the node to a faster one.',
+  },
+  quota: {
+    shownIn: 'conditions',
+    isClusterWide: true,
+    text: () => 'A quota is rejecting writes.',
+    effect: 'Writes under a prefix are refused.',
+    remedy: 'Delete keys or raise the quota: see `balsa quota ls`.',
+  },
+  'rate limit': {
+    shownIn: 'conditions',
+    text: ({ client }) => `${client} exceeds its rate limit`,
+    effect: "A client's requests are refused or delayed.",
+    remedy: 'Slow the client down or raise its limit: see `balsa clients` and `balsa rate-limit ls`.',
+  },
+  archive: {
+    shownIn: 'conditions',
+    hasOwnField: true,
+    text: ({ archive }) => describeArchive(archive),
+    effect: 'Recent changes cannot be restored, and compactions may be refused.',
+  },
+  standby: {
+    shownIn: 'conditions',
+    hasOwnField: true,
+    text: ({ follow }) => describeStandby(follow),
+    effect: 'A promotion would lose recent changes.',
+  },
+  certificate: {
+    shownIn: 'conditions',
+    hasOwnField: true,
+    text: ({ warning }) => warning,
+    effect: 'Connections fail once it expires.',
+  },
+  alarm: {
+    shownIn: 'health',
+    etcdAlarm: 'CORRUPT',
+    text: describeAlarm,
+    effect: 'Data is damaged or has diverged, so reads may be wrong.',
+    remedy:
+      'Take a backup, and keep the data directories of all nodes. Run `balsa recover --data DIR` on a stopped node to see what can be repaired.',
+  },
+  'two clusters': {
+    shownIn: 'health',
+    fails: 'replication',
+    etcdAlarm: 'CORRUPT',
+    text: ({ rivals }) =>
+      `two clusters: this one was restored or recovered, but another still runs on ${rivals.join(' and ')}. ` +
+      'Stop the nodes of the one that you do not want, and start them with empty data directories',
+    effect: 'Clients may write to different clusters.',
+  },
+  'other cluster': {
+    shownIn: 'cluster',
+    text: ({ node }) => `unreachable: ${node} belongs to another cluster`,
+    effect: 'The node is lost to this cluster.',
+    remedy:
+      'Decide which cluster to keep. Stop the nodes of the other one, and start them with empty data directories.',
+  },
+  'stray endpoint': {
+    shownIn: 'cluster',
+    text: describeStrayEndpoint,
+  },
+  stopping: {
+    shownIn: 'readiness',
+    fails: 'node',
+    text: () => 'stopping',
+  },
+  replaying: {
+    shownIn: 'readiness',
+    fails: 'state',
+    text: ({ entries }) => `${entries} log entries left to apply`,
+  },
+  'no commit index': {
+    shownIn: 'readiness',
+    fails: 'replication',
+    text: () => "waiting for the leader's commit index",
+  },
+  'not a voter': {
+    shownIn: 'readiness',
+    fails: 'replication',
+    text: () => 'caught up, but not a voter yet',
+  },
+  probing: {
+    shownIn: 'readiness',
+    fails: 'replication',
+    text: () => 'checking that the nodes in --peers do not run another cluster',
+  },
+} satisfies Table
+
+/**
+ * The text and the consequences of every kind of finding. The runbook in docs/operations.md repeats the effects and
+ * remedies, which a test enforces.
+ */
+export const CONDITIONS: Table = Object.freeze(ROWS)
+
+type KindShownIn<Place> = {
+  [Kind in FindingKind]: (typeof ROWS)[Kind]['shownIn'] extends Place ? Kind : never
+}[FindingKind]
+
+/** The kinds that need an operator's attention. */
+export type ConditionKind = KindShownIn<'health' | 'conditions' | 'cluster'>
+
+/** A node's health in a word or two. */
+export type Condition = 'serving' | 'unreachable' | 'other cluster' | KindShownIn<'health'>
+
+export function textOf<Kind extends FindingKind>(finding: Finding<Kind>): string {
+  return CONDITIONS[finding.kind as Kind].text(finding)
+}
+
+/** Says why a readiness check fails, or why a request is refused. */
+export function reasonOf<Kind extends FindingKind>(finding: Finding<Kind>): string {
+  return CONDITIONS[finding.kind as Kind].reason?.(finding) ?? textOf(finding)
+}
+
+/** Undefined if a newer node has reported an unknown kind. */
+export function ruleOf(kind: string): Rule | undefined {
+  return Object.hasOwn(CONDITIONS, kind) ? CONDITIONS[kind as FindingKind] : undefined
+}
+
 export function remedyOf(kind: string): string | undefined {
-  return Object.hasOwn(CONDITIONS, kind) ? CONDITIONS[kind as ConditionKind].remedy : undefined
+  return ruleOf(kind)?.remedy
+}
+
+/** True if this kind replaces `serving` as the `health` that a node reports. */
+export function isShownInHealth(kind: string): kind is KindShownIn<'health'> {
+  return ruleOf(kind)?.shownIn === 'health'
+}
+
+/** True if a node lists this kind among its own conditions. */
+export function isNodeCondition(kind: string): kind is KindShownIn<'health' | 'conditions'> {
+  return isShownInHealth(kind) || ruleOf(kind)?.shownIn === 'conditions'
+}
+
+function describeNoLeader({ peers }: Finding<'no leader'>): string {
+  const refused = peers.find(({ refusal }) => refusal !== '')
+  if (refused !== undefined) return `no leader is known; ${refused.id}: ${refused.refusal}`
+  const connected = peers.filter((peer) => peer.connected).length
+  return `no leader is known; ${connected} of ${peers.length} peers are connected`
+}
+
+function describeNotServing({ node, cause }: Finding<'connected'>): string {
+  switch (cause) {
+    case 'noData':
+      return `${node} does not have the cluster's data yet: use another node`
+    case 'notMember':
+      return `${node} is not a member of the cluster: use another node`
+    case 'statusRefused':
+      return 'does not report its status; it may be running an older version'
+    case 'statusPending':
+      return 'has not responded yet'
+  }
+}
+
+function describeAlarm(alarm: Finding<'alarm'>): string {
+  if (alarm.cause === 'olderCopy') {
+    const holders = alarm.leftBehind.join(' and ')
+    return `runs on an older copy of its data: acknowledged writes held by ${holders} may be missing`
+  }
+  const { index, others, wrong } = alarm
+  const summary = `this node's state differs from that of ${others.join(' and ')} after entry ${index}`
+  if (wrong === 'own') return `${summary}: this node's state is damaged`
+  if (wrong === 'others') return `${summary}: a majority agrees with this node, so their state is damaged`
+  return `${summary}: cannot determine which state is damaged`
+}
+
+function describeStrayEndpoint({ endpoint, nodeId, clusterName }: Finding<'stray endpoint'>): string {
+  const node = clusterName === '' ? nodeId : `${nodeId} of "${clusterName}"`
+  return `${endpoint || 'A node'} belongs to another cluster (${node}): check the endpoints, and that node's data.`
 }

@@ -1,4 +1,6 @@
-import { type Condition, type ConditionKind, IN_OTHER_CLUSTER } from './conditions.ts'
+import { conditionFromHealth } from '../wire/legacy-reasons.ts'
+import type { Finding } from './findings.ts'
+import { type Condition, type ConditionKind, isShownInHealth, ruleOf, textOf } from './conditions.ts'
 import {
   archiveOf,
   type ArchiveProgress,
@@ -8,33 +10,38 @@ import {
   isStandbyFailing,
   isStandbyLagging,
 } from './progress.ts'
-import { describeArchive, describeStandby } from './summaries.ts'
 
 /** Something that needs an operator's attention. */
 export interface Problem {
-  readonly kind: Exclude<ConditionKind, 'other cluster'> | 'stray endpoint'
+  readonly kind: Exclude<ConditionKind, 'other cluster'>
   /** The id of the affected node. Absent for a cluster-wide problem, or if the id is unknown. */
   readonly node?: string
   readonly message: string
 }
 
+/** The parts of a node's status that determine its condition. */
+interface NodeHealth {
+  readonly reachable: boolean
+  readonly health: string
+  /** What the node reports, the most serious first. */
+  readonly conditions?: readonly { readonly kind: string; readonly message: string }[] | undefined
+  /** What the client or the console found when it queried the node. */
+  readonly condition?: Condition
+}
+
+interface MemberHealth extends NodeHealth {
+  readonly id: string
+  readonly certificates?: readonly { readonly warning: string }[] | null
+  readonly archive?: ArchiveProgress | null
+  readonly follow?: FollowProgress | null
+}
+
 /** The parts of a cluster's status that reveal problems. */
 interface ClusterHealth {
   readonly leader: string | null
-  readonly nodes: readonly {
-    readonly id: string
-    readonly reachable: boolean
-    readonly health: string
-    readonly certificates?: readonly { readonly warning: string }[] | null
-    readonly archive?: ArchiveProgress | null
-    readonly follow?: FollowProgress | null
-    readonly conditions?: readonly { readonly kind: string; readonly message: string }[] | undefined
-  }[]
+  readonly nodes: readonly MemberHealth[]
   readonly strayEndpoints?: readonly Readonly<Record<'endpoint' | 'nodeId' | 'clusterName', string>>[]
 }
-
-/** Older nodes list no conditions, so these are derived from the fields that every release reports. */
-const DERIVED_KINDS: readonly string[] = ['certificate', 'archive', 'standby']
 
 /**
  * Lists a cluster's problems, for `balsa status`, `balsa top` and the console. The metrics behind the alerts use the
@@ -50,37 +57,41 @@ export function problemsOf(cluster: ClusterHealth): Problem[] {
   }
   for (const { id, certificates } of cluster.nodes) {
     for (const { warning } of certificates ?? [])
-      if (warning !== '') problems.push({ kind: 'certificate', node: id, message: `${warning}.` })
+      if (warning !== '')
+        problems.push({
+          kind: 'certificate',
+          node: id,
+          message: `${textOf({ kind: 'certificate', warning })}.`,
+        })
   }
-  for (const { endpoint, nodeId, clusterName } of cluster.strayEndpoints ?? []) {
-    const node = clusterName === '' ? nodeId : `${nodeId} of "${clusterName}"`
-    const message = `${endpoint || 'A node'} ${IN_OTHER_CLUSTER} (${node}): check the endpoints, and that node's data.`
-    problems.push({ kind: 'stray endpoint', message })
-  }
-  for (const { id, conditions = [], health } of cluster.nodes) {
-    for (const { kind, message } of conditions as readonly Problem[]) {
-      const isShared = kind === 'no writes' || kind === 'quota'
-      const isKnown = message === health || (isShared && problems.some((each) => each.kind === kind))
-      if (!isKnown && !DERIVED_KINDS.includes(kind))
-        problems.push({ kind, ...(!isShared && { node: id }), message })
+  for (const stray of cluster.strayEndpoints ?? [])
+    problems.push(problemOf({ kind: 'stray endpoint', ...stray }))
+  for (const node of cluster.nodes) {
+    for (const { kind, message } of (node.conditions ?? []) as readonly Problem[]) {
+      const { isClusterWide, hasOwnField } = ruleOf(kind) ?? {}
+      const isListed = isClusterWide
+        ? problems.some((each) => each.kind === kind)
+        : kind === conditionOf(node)
+      if (!isListed && !hasOwnField)
+        problems.push({ kind, ...(!isClusterWide && { node: node.id }), message })
     }
   }
   const archive = archiveOf(cluster)
-  if (archive && isArchiveFailing(archive))
-    problems.push({ kind: 'archive', message: describeArchive(archive) })
+  if (archive && isArchiveFailing(archive)) problems.push(problemOf({ kind: 'archive', archive }))
   const follow = followStatusOf(cluster)
   if (follow && (isStandbyFailing(follow) || isStandbyLagging(follow)))
-    problems.push({ kind: 'standby', message: describeStandby(follow) })
+    problems.push(problemOf({ kind: 'standby', follow }))
   return problems
 }
 
-/** Reduces a node's health message to a `Condition`. */
-export function conditionOf({ reachable, health }: { reachable: boolean; health: string }): Condition {
-  if (!reachable) return health.endsWith(IN_OTHER_CLUSTER) ? 'other cluster' : 'unreachable'
+function problemOf(finding: Finding<Problem['kind']>): Problem {
+  return { kind: finding.kind, message: textOf(finding) }
+}
+
+/** The kind of condition that a node's `health` describes. */
+export function conditionOf({ condition, conditions, health, reachable }: NodeHealth): Condition {
+  if (condition !== undefined) return condition
+  if (!reachable) return 'unreachable'
   if (health === 'serving') return health
-  if (health.startsWith('two clusters')) return 'two clusters'
-  if (health.startsWith('connected')) return 'connected'
-  if (health.startsWith('no leader')) return 'no leader'
-  if (health.startsWith('low on memory')) return 'memory low'
-  return health.startsWith('low on disk') ? 'disk low' : 'alarm'
+  return conditions?.map(({ kind }) => kind).find(isShownInHealth) ?? conditionFromHealth(health)
 }

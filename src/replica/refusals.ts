@@ -1,3 +1,4 @@
+import { formatMebibytes } from '../format.ts'
 import type { LeaderHint } from '../errors.ts'
 import type { RoleStatus } from '../raft/boundary.ts'
 import type { NodeId } from '../raft/types.ts'
@@ -54,10 +55,10 @@ export function upgradeRequired(): ErrorDetail {
  * @param nodes each node's free space, in bytes
  */
 export function lowSpace(nodes: readonly (readonly [NodeId, number])[], minFreeBytes: number): ErrorDetail {
-  const freeSpace = nodes.map(([id, bytes]) => `${id} has ${mebibytes(bytes)} left`).join(', ')
+  const freeSpace = nodes.map(([id, bytes]) => `${id} has ${formatMebibytes(bytes)} left`).join(', ')
   const message =
-    `low on disk space: ${freeSpace}, below --min-free-bytes (${mebibytes(minFreeBytes)}). Writes are refused until ` +
-    'space is freed; reads and deletes still work'
+    `low on disk space: ${freeSpace}, below --min-free-bytes (${formatMebibytes(minFreeBytes)}). ` +
+    'Writes are refused until space is freed; reads and deletes still work'
   return { ...refusal('RESOURCE_EXHAUSTED', message), lasting: true }
 }
 
@@ -68,14 +69,9 @@ export function lowSpace(nodes: readonly (readonly [NodeId, number])[], minFreeB
  */
 export function lowMemory(id: NodeId, limitBytes: number, isFull: boolean): ErrorDetail {
   const message =
-    `low on memory: the index has used up its share of ${id}'s ${mebibytes(limitBytes)}. ` +
+    `low on memory: the index has used up its share of ${id}'s ${formatMebibytes(limitBytes)}. ` +
     (isFull
       ? 'Writes are refused until history is compacted or memory is added; reads and deletes still work'
       : 'New keys and leases are refused until keys are deleted or memory is added; reads, overwrites and deletes still work')
   return { ...refusal('RESOURCE_EXHAUSTED', message), lasting: true }
-}
-
-/** Formats a byte count in MiB. */
-export function mebibytes(bytes: number): string {
-  return `${(bytes / (1024 * 1024)).toFixed(1)} MiB`
 }

@@ -1,4 +1,5 @@
 import type { Logger } from 'pino'
+import type { DataAlarm } from '../health/findings.ts'
 import type { Clock, Timer } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { Scrubber } from '../replica/health/scrubber.ts'
@@ -64,7 +65,7 @@ export class BackgroundTasks {
   }
 
   /** Describes a divergence between the nodes' states; undefined if none is known. */
-  get alarm(): string | undefined {
+  get alarm(): DataAlarm | undefined {
     return this.#stateChecker.alarm
   }
 

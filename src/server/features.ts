@@ -6,6 +6,7 @@ import { ArchiveManager, type ArchiveManagerDeps } from '../backup/archive/write
 import type { BaseAuthor } from '../backup/archive/writer/base.ts'
 import type { Clock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
+import type { DataAlarm } from '../health/findings.ts'
 import type { LoadedReplica } from '../replica/loading.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { CallObserver } from '../requests/interceptors.ts'
@@ -23,7 +24,9 @@ import { followMethod, setArchiveMethod } from '../wire/services.ts'
 import { BackgroundTasks } from './background-tasks.ts'
 
 /** The features' part of a node's status and metrics. */
-export type FeatureStatus = Pick<Reading, 'alarm' | 'archive' | 'follow' | 'quotas'>
+export interface FeatureStatus extends Pick<Reading, 'archive' | 'follow' | 'quotas'> {
+  readonly alarm: DataAlarm | undefined
+}
 
 /** What a feature adds to a node. The hooks are listed in the order in which they run. */
 export interface Feature {

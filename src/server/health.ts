@@ -1,9 +1,10 @@
 import type { ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js'
 import { HealthImplementation } from 'grpc-health-check'
+import { CONDITIONS, type ReadinessCheck, reasonOf } from '../health/conditions.ts'
 import type { Clock } from '../clock.ts'
 import type { ReplicaView } from '../replica/replica.ts'
 import type { Server } from '../rpc/server.ts'
-import { describeNoLeader } from '../replica/health/conditions.ts'
+import { findingsOf } from '../replica/health/conditions.ts'
 
 /** How often to check whether a node has finished replaying its log or catching up, in milliseconds. */
 const REPLAY_POLL_MS = 100
@@ -43,24 +44,19 @@ export class NodeHealth {
 
   /** The readiness checks. If one fails, clients should use another node; a restart does not help. */
   ready(): readonly HealthCheck[] {
-    const { leader, id, peers, term, toReplay, notReady, notServing } = this.#view()
-    const isRunning = this.#stage === 'running'
-    const leaderText = leader === id ? 'this node is the leader' : `${leader} is the leader`
+    const view = this.#view()
+    const findings = findingsOf(view)
+    if (this.#stage !== 'running') findings.push({ kind: 'stopping' })
+    const check = (name: ReadinessCheck, whenPassed: string): HealthCheck => {
+      const failure = findings.find(({ kind }) => CONDITIONS[kind].fails === name)
+      return { name, passed: failure === undefined, words: failure ? reasonOf(failure) : whenPassed }
+    }
+    const leader = view.leader === view.id ? 'this node' : view.leader
     return [
-      { name: 'node', passed: isRunning, words: isRunning ? 'running' : 'stopping' },
-      {
-        name: 'leader',
-        etcdName: 'linearizable_read',
-        passed: leader !== undefined,
-        words: leader === undefined ? describeNoLeader(peers) : `${leaderText} in term ${term}`,
-      },
-      {
-        name: 'state',
-        etcdName: 'serializable_read',
-        passed: toReplay === 0 && notServing === undefined,
-        words: toReplay === 0 ? (notServing ?? 'loaded') : `${toReplay} log entries left to apply`,
-      },
-      { name: 'replication', passed: notReady === undefined, words: notReady ?? 'caught up' },
+      check('node', 'running'),
+      { ...check('leader', `${leader} is the leader in term ${view.term}`), etcdName: 'linearizable_read' },
+      { ...check('state', 'loaded'), etcdName: 'serializable_read' },
+      check('replication', 'caught up'),
     ]
   }
 

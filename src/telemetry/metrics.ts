@@ -4,7 +4,7 @@ import type { Metric, Registry } from 'prom-client'
 import { DURATION_BOUNDS_MS, type DurationHistogram } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { KV_LIMITS } from '../kv/limits.ts'
-import { CONDITIONS } from '../health/conditions.ts'
+import { CONDITIONS, isNodeCondition } from '../health/conditions.ts'
 import { isArchiveFailing, isStandbyFailing, isStandbyLagging, lagBehind } from '../health/progress.ts'
 import type { DiskStatus } from '../replica/health/disk-space.ts'
 import type { Replica, ReplicaView } from '../replica/replica.ts'
@@ -21,10 +21,7 @@ import { loadPackage } from '../resources/load-package.ts'
 /** The sampling interval for event loop delay, in milliseconds. Each sample wakes an idle process. */
 const SAMPLE_INTERVAL_MS = 100
 
-/** A node cannot observe the other conditions in itself. */
-const NODE_CONDITIONS = Object.keys(CONDITIONS).filter(
-  (kind) => kind !== 'unreachable' && kind !== 'other cluster',
-)
+const NODE_CONDITIONS = Object.keys(CONDITIONS).filter(isNodeCondition)
 
 /** Reads the node's state. `NodeMetrics` adds the event loop delay. */
 export type ReadNode = () => Promise<Omit<Reading, 'eventLoopDelay'>>
@@ -160,8 +157,6 @@ export interface Reading {
   readonly view: ReplicaView
   /** Undefined if the disk does not respond in time. */
   readonly disk: DiskStatus | undefined
-  /** Describes damaged data or divergence between nodes; undefined if there is none. */
-  readonly alarm: string | undefined
   readonly connections: Readonly<Record<'clients' | 'nodes', Pick<OpenConnections, 'count' | 'refused'>>>
   /** Undefined if nothing was measured since the last reading. */
   readonly eventLoopDelay: EventLoopDelay | undefined
@@ -237,8 +232,8 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     read: ({ conditions }) =>
       NODE_CONDITIONS.map((kind) => [Number(conditions.some((each) => each.kind === kind)), kind]),
   },
-  gauge('balsa_alarm', '1 if data is damaged or has diverged, or there are two clusters', ({ alarm }) =>
-    Number(alarm !== undefined),
+  gauge('balsa_alarm', '1 if data is damaged or has diverged, or there are two clusters', ({ conditions }) =>
+    Number(conditions.some(({ kind }) => CONDITIONS[kind].etcdAlarm === 'CORRUPT')),
   ),
   // ---- Raft ----
   {

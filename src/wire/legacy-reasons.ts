@@ -39,3 +39,16 @@ const LEGACY_PATTERNS: Readonly<
 export function reasonFromMessage(code: ErrorCode, message: string): ErrorReason | undefined {
   return LEGACY_PATTERNS[code]?.find(([pattern]) => pattern.test(message))?.[1]
 }
+
+const LEGACY_HEALTH = Object.freeze([
+  ['two clusters', 'two clusters'],
+  ['connected', 'connected'],
+  ['no leader', 'no leader'],
+  ['low on memory', 'memory low'],
+  ['low on disk', 'disk low'],
+] as const)
+
+/** Infers the condition of a node that is not serving from its `health`. Nodes before 0.3.0 list no conditions. */
+export function conditionFromHealth(health: string): (typeof LEGACY_HEALTH)[number][1] | 'alarm' {
+  return LEGACY_HEALTH.find(([prefix]) => health.startsWith(prefix))?.[1] ?? 'alarm'
+}

@@ -78,9 +78,11 @@ describe('the list of problems', () => {
 
   it('is in the runbook, with each effect and remedy', () => {
     const rows = readFileSync(new URL('../../docs/operations.md', import.meta.url), 'utf8').split('\n')
-    for (const [kind, { effect, remedy = '' }] of Object.entries(CONDITIONS)) {
+    for (const [kind, { effect, remedy = '', shownIn }] of Object.entries(CONDITIONS)) {
+      // A stray endpoint is a mistake in the command line, or is also shown as `other cluster`.
+      if (shownIn === 'readiness' || kind === 'stray endpoint') continue
       const row = rows.find((each) => each.startsWith(`| \`${kind}\` `)) ?? ''
-      assert.ok(row.includes(effect) && row.includes(remedy), kind)
+      assert.ok(effect && row.includes(effect) && row.includes(remedy), kind)
     }
   })
 

@@ -1,3 +1,4 @@
+import type { Condition } from '../../health/conditions.ts'
 import { ACTIVITY_RETENTION_MS } from '../../health/activity.ts'
 import type { Problem } from '../../health/problems.ts'
 import type { NodeActivity } from '../../wire/cluster.ts'
@@ -50,6 +51,7 @@ export interface NodeOverview {
   readonly isLearner: boolean
   readonly reachable: boolean
   readonly health: string
+  readonly condition: Condition
   readonly lag: number | undefined
   /** Undefined unless the node itself responded. */
   readonly details: NodeDetails | undefined

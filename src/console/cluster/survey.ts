@@ -1,6 +1,8 @@
+import { textOf } from '../../health/conditions.ts'
+import type { Finding } from '../../health/findings.ts'
 import { waitAtMost, type Clock } from '../../clock.ts'
 import { ACTIVITY_RETENTION_MS } from '../../health/activity.ts'
-import { problemsOf } from '../../health/problems.ts'
+import { conditionOf, problemsOf } from '../../health/problems.ts'
 import { archiveOf, followStatusOf, lagOf, leaderOf } from '../../health/progress.ts'
 import { status as grpcStatus } from '../../rpc/status.ts'
 import type { PeerStatus, StatusRequest, StatusResponse } from '../../wire/cluster.ts'
@@ -22,6 +24,8 @@ const RESPONSE_TIMEOUT_MS = 1000
 const WAIT_MS = 150
 
 type Peer = Pick<PeerStatus, 'id' | 'clientAddress' | 'connected' | 'refusal'>
+type Health = Pick<NodeOverview, 'reachable' | 'health' | 'condition'>
+type MissingStatus = Finding<'unreachable' | 'connected'>
 
 export interface SurveyDeps {
   readonly clock: Clock
@@ -84,9 +88,7 @@ export class ClusterSurvey {
         id,
         clientAddress: status?.clientAddress ?? member.clientAddress,
         isLearner: this.#deps.learners().includes(id),
-        ...(status
-          ? { reachable: true, health: status.health }
-          : explainMissingStatus(member, failure, self)),
+        ...(status ? reportedHealth(status) : observedHealth(explainMissingStatus(member, failure, self))),
         lag: lagOf(id, responseOf(leader)),
         details: status && detailsOf(status),
         activity: samples
@@ -138,18 +140,21 @@ export class ClusterSurvey {
 
 /** Explains why a node has not reported its status. */
 function explainMissingStatus(
-  { connected, refusal }: Peer,
+  { id, connected, refusal }: Peer,
   failure: Report['failure'],
   self: string,
-): Pick<NodeOverview, 'reachable' | 'health'> {
-  if (!connected)
-    return { reachable: false, health: `unreachable: ${refusal || `${self} has no connection to it`}` }
-  if (failure === 'late')
-    return { reachable: false, health: `unreachable: it did not respond to ${self} in time` }
-  const reason = failure
-    ? 'does not report its status; it may be running an older version'
-    : 'has not responded yet'
-  return { reachable: true, health: `connected, but ${reason}` }
+): MissingStatus {
+  if (!connected) return { kind: 'unreachable', detail: refusal || `${self} has no connection to it` }
+  if (failure === 'late') return { kind: 'unreachable', detail: `it did not respond to ${self} in time` }
+  return { kind: 'connected', node: id, cause: failure ? 'statusRefused' : 'statusPending' }
+}
+
+function reportedHealth({ health, conditions }: StatusResponse): Health {
+  return { reachable: true, health, condition: conditionOf({ reachable: true, health, conditions }) }
+}
+
+function observedHealth(finding: MissingStatus): Health {
+  return { reachable: finding.kind === 'connected', health: textOf(finding), condition: finding.kind }
 }
 
 function detailsOf({ role, version, lastApplied, revision, disk }: StatusResponse): NodeDetails {

@@ -1,6 +1,5 @@
-import { formatElapsed } from '../../format.ts'
-import type { ConditionKind } from '../../health/conditions.ts'
-import { conditionOf } from '../../health/problems.ts'
+import { type ConditionKind, isNodeCondition, isShownInHealth, textOf } from '../../health/conditions.ts'
+import type { DataAlarm, Finding, NotReady } from '../../health/findings.ts'
 import {
   type ArchiveProgress,
   type FollowProgress,
@@ -8,9 +7,6 @@ import {
   isStandbyFailing,
   isStandbyLagging,
 } from '../../health/progress.ts'
-import { describeArchive, describeStandby } from '../../health/summaries.ts'
-import type { PeerView } from '../peers/peers.ts'
-import { mebibytes } from '../refusals.ts'
 import type { MemoryStatus } from './memory.ts'
 
 /** Something that is wrong with a node. `CONDITIONS` has the effect and the remedy of each kind. */
@@ -21,15 +17,16 @@ export interface NodeCondition {
 
 /** The facts that reveal a node's conditions. */
 export interface HealthView {
-  readonly alarm: string | undefined
+  readonly alarm: DataAlarm | undefined
   readonly leader: string | undefined
-  readonly peers: readonly PeerView[]
-  readonly notServing: string | undefined
+  readonly peers: Finding<'no leader'>['peers']
+  readonly notServing: Finding<'connected'> | undefined
+  readonly notReady?: NotReady | undefined
+  readonly toReplay?: number
   readonly lowSpaceBytes?: number | undefined
   readonly memory?: MemoryStatus | undefined
   readonly isOutOfSpace?: boolean
   readonly slowWriteMs?: number | undefined
-  readonly catchingUp?: string | undefined
   readonly isQuotaRejecting?: boolean
   /** A client that has recently been refused for exceeding its rate limit. */
   readonly rateLimited?: string | undefined
@@ -44,40 +41,41 @@ export interface HealthView {
  * checks and alarms derive from them.
  */
 export function conditionsOf(view: HealthView): NodeCondition[] {
-  const { alarm, archive, follow, leader, lowSpaceBytes, memory, notServing, peers, slowWriteMs } = view
-  const conditions: NodeCondition[] = []
-  const add = (kind: ConditionKind, message: string): number => conditions.push({ kind, message })
-  if (alarm !== undefined) add(alarm.startsWith('two clusters') ? 'two clusters' : 'alarm', alarm)
-  if (leader === undefined) add('no leader', describeNoLeader(peers))
-  if (notServing !== undefined) add('connected', `connected, but ${notServing}`)
-  if (lowSpaceBytes !== undefined)
-    add('disk low', `low on disk space, ${mebibytes(lowSpaceBytes)} left: no writes`)
-  if (memory?.isLow)
-    add('memory low', `low on memory, ${memory.node} has ${mebibytes(memory.limitBytes)}: no new keys`)
-  if (view.isOutOfSpace && lowSpaceBytes === undefined)
-    add('no writes', 'Writes are refused, because too many voters are low on disk space.')
-  if (slowWriteMs !== undefined) add('disk slow', `a write to the log took ${formatElapsed(slowWriteMs)}`)
-  if (view.catchingUp !== undefined && notServing === undefined) add('behind', view.catchingUp)
-  if (view.isQuotaRejecting) add('quota', 'A quota is rejecting writes.')
-  if (view.rateLimited !== undefined) add('rate limit', `${view.rateLimited} exceeds its rate limit`)
-  if (archive && isArchiveFailing(archive)) add('archive', describeArchive(archive))
+  const { alarm, notReady, notServing } = view
+  // The lag of a node without data goes without saying, and the alarm already covers a second cluster.
+  const isImplied = notServing !== undefined || notReady?.kind === 'two clusters'
+  const findings = findingsOf(isImplied ? { ...view, notReady: undefined } : view)
+  return (alarm ? [alarm, ...findings] : findings).flatMap((finding) =>
+    isNodeCondition(finding.kind) ? [{ kind: finding.kind, message: textOf(finding) }] : [],
+  )
+}
+
+/**
+ * Lists the findings behind a node's conditions and its readiness, the most serious first. An alarm affects readiness
+ * only through `notReady`, whose changes are published to the clients that watch it.
+ */
+export function findingsOf(view: Omit<HealthView, 'alarm'>): Finding[] {
+  const { archive, follow, lowSpaceBytes, memory, rateLimited, slowWriteMs, toReplay = 0 } = view
+  const findings: Finding[] = []
+  if (view.leader === undefined) findings.push({ kind: 'no leader', peers: view.peers })
+  if (toReplay > 0) findings.push({ kind: 'replaying', entries: toReplay })
+  if (view.notServing) findings.push(view.notServing)
+  if (lowSpaceBytes !== undefined) findings.push({ kind: 'disk low', freeBytes: lowSpaceBytes })
+  if (memory?.isLow) findings.push({ kind: 'memory low', node: memory.node, limitBytes: memory.limitBytes })
+  if (view.isOutOfSpace && lowSpaceBytes === undefined) findings.push({ kind: 'no writes' })
+  if (slowWriteMs !== undefined) findings.push({ kind: 'disk slow', writeMs: slowWriteMs })
+  if (view.notReady) findings.push(view.notReady)
+  if (view.isQuotaRejecting) findings.push({ kind: 'quota' })
+  if (rateLimited !== undefined) findings.push({ kind: 'rate limit', client: rateLimited })
+  if (archive && isArchiveFailing(archive)) findings.push({ kind: 'archive', archive })
   if (follow && (isStandbyFailing(follow) || isStandbyLagging(follow)))
-    add('standby', describeStandby(follow))
-  for (const { warning } of view.certificates ?? []) if (warning !== '') add('certificate', warning)
-  return conditions
+    findings.push({ kind: 'standby', follow })
+  for (const { warning } of view.certificates ?? [])
+    if (warning !== '') findings.push({ kind: 'certificate', warning })
+  return findings
 }
 
-/** The `health` of a status: the first condition that clients of all releases recognize by its text, or `serving`. */
+/** The `health` of a status: the first condition that clients of all releases know, or `serving`. */
 export function healthOf(conditions: readonly NodeCondition[]): string {
-  const isRecognized = ({ kind, message }: NodeCondition): boolean =>
-    conditionOf({ reachable: true, health: message }) === kind
-  return conditions.find(isRecognized)?.message ?? 'serving'
-}
-
-/** Explains why no leader is known, as far as the peer connections show. */
-export function describeNoLeader(peers: readonly PeerView[]): string {
-  const refused = peers.find(({ refusal }) => refusal !== '')
-  if (refused !== undefined) return `no leader is known; ${refused.id}: ${refused.refusal}`
-  const connected = peers.filter((peer) => peer.connected).length
-  return `no leader is known; ${connected} of ${peers.length} peers are connected`
+  return conditions.find(({ kind }) => isShownInHealth(kind))?.message ?? 'serving'
 }

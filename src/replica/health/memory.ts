@@ -1,4 +1,5 @@
 import type { Logger } from 'pino'
+import { formatMebibytes } from '../../format.ts'
 import { indexBudgetsFor } from '../../config/memory.ts'
 import { ConfigurationError } from '../../errors.ts'
 import type { Operation, StateMachine, IndexUsage } from '../../kv/types.ts'
@@ -6,7 +7,7 @@ import type { NodeId } from '../../raft/types.ts'
 import { MIB } from '../../units.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { Step } from '../../wire/types.ts'
-import { lowMemory, mebibytes } from '../refusals.ts'
+import { lowMemory } from '../refusals.ts'
 
 /** The fraction of the budget at which the node warns. */
 const WARNING_RATIO = 0.8
@@ -111,7 +112,7 @@ export class MemoryGauge {
     )
     const indexBytes = Math.max(ownIndexBytes, Math.min(...announced))
     if (indexBytes < budgetBytes) return
-    const ofVoters = limitBytes === Infinity ? '' : ` (${mebibytes(limitBytes)})`
+    const ofVoters = limitBytes === Infinity ? '' : ` (${formatMebibytes(limitBytes)})`
     this.#failed?.(
       new ConfigurationError(
         `The learner ${id} ${describeShortfall(this.#ownLimitBytes, indexBytes, limitBytes)}. ` +
@@ -192,5 +193,5 @@ function describeShortfall(limitBytes: number, indexBytes: number, ofVotersBytes
   let neededBytes = ADVICE_STEP_BYTES
   while (indexBudgetsFor(neededBytes).liveBytes <= indexBytes) neededBytes += ADVICE_STEP_BYTES
   const needed = Math.ceil(Math.min(neededBytes, ofVotersBytes) / MIB)
-  return `has ${mebibytes(limitBytes)} of memory, but needs ${needed} MiB for the cluster's keys`
+  return `has ${formatMebibytes(limitBytes)} of memory, but needs ${needed} MiB for the cluster's keys`
 }

@@ -1,4 +1,6 @@
 import type { Logger } from 'pino'
+import { textOf } from '../../health/conditions.ts'
+import type { DataAlarm } from '../../health/findings.ts'
 import type { Clock, Timer } from '../../clock.ts'
 import { DamagedDataError } from '../../errors.ts'
 import type { NodeId, LogIndex } from '../../raft/types.ts'
@@ -31,15 +33,15 @@ export class StateChecker {
   readonly #events: StateCheckerEvents
   #timer: Timer | undefined
   #stopped = false
-  #alarm: string | undefined
+  #alarm: DataAlarm | undefined
 
   constructor(deps: StateCheckerDeps, events: StateCheckerEvents) {
     this.#deps = deps
     this.#events = events
   }
 
-  /** A description of the mismatch found by the last check, or undefined if there was none. */
-  get alarm(): string | undefined {
+  /** The mismatch found by the last check, or undefined if there was none. */
+  get alarm(): DataAlarm | undefined {
     return this.#alarm
   }
 
@@ -81,15 +83,8 @@ export class StateChecker {
       return
     }
     const { index, others, wrong } = mismatch
-    const summary = `this node's state differs from that of ${others.join(' and ')} after entry ${index}`
-    this.#alarm =
-      wrong === 'others'
-        ? `${summary}: a majority agrees with this node, so their state is damaged`
-        : `${summary}: cannot determine which state is damaged`
-    this.#deps.logger.error(
-      { index, others, wrong },
-      wrong === 'own' ? `${summary}: this node's state is damaged` : this.#alarm,
-    )
+    this.#alarm = { kind: 'alarm', cause: 'diverged', index, others, wrong }
+    this.#deps.logger.error({ index, others, wrong }, textOf(this.#alarm))
     if (wrong === 'own') {
       this.#events.damaged(
         new DamagedDataError(

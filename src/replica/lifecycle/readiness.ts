@@ -1,3 +1,4 @@
+import type { NotReady } from '../../health/findings.ts'
 import type { Clock } from '../../clock.ts'
 import type { NodeConfig } from '../../config/config.ts'
 import type { RaftNode } from '../../raft/node.ts'
@@ -26,9 +27,6 @@ interface ReadinessDeps extends LifecycleDeps {
   readonly events: ReplicaEvents
 }
 
-const NO_COMMIT_INDEX = "waiting for the leader's commit index"
-const CATCHING_UP = 'catching up'
-
 type ReadinessSettings = Pick<NodeConfig, 'electionMs' | 'join' | 'joinAs' | 'selfRepair'>
 
 /** Decides whether this node has taken its place in the cluster, so that a rollout may move on to the next one. */
@@ -36,7 +34,7 @@ export class Readiness {
   readonly #settings: ReadinessSettings
   readonly #deps: ReadinessDeps
   readonly #lag: Lag
-  #notReady: string | undefined = NO_COMMIT_INDEX
+  #notReady: NotReady | undefined = { kind: 'no commit index' }
   #unsubscribe: () => void
   #needsVote: boolean
   #firstLeaderAt = Infinity
@@ -50,13 +48,8 @@ export class Readiness {
   }
 
   /** Why the node was not ready at the last update, or undefined if it was. */
-  get notReady(): string | undefined {
+  get notReady(): NotReady | undefined {
     return this.#notReady
-  }
-
-  /** The same, if the reason is that it lacks entries. */
-  get catchingUp(): string | undefined {
-    return this.#notReady?.startsWith(CATCHING_UP) ? this.#notReady : undefined
   }
 
   /** Must be called at least once per election timeout. Publishes any change. */
@@ -76,7 +69,7 @@ export class Readiness {
   }
 
   /** Records the node's progress, and returns what it still lacks. */
-  #advance(): string | undefined {
+  #advance(): NotReady | undefined {
     const { clock, driver, members, notes, peers, raft, state } = this.#deps
     const { electionMs, selfRepair } = this.#settings
     const { leader, term } = driver.status
@@ -97,10 +90,10 @@ export class Readiness {
     notes.isBehind = !this.#lag.isCaughtUp
     if (notes.isBehind)
       return commit > applied.index
-        ? `${CATCHING_UP}: ${commit - applied.index} log entries behind the leader`
-        : NO_COMMIT_INDEX
+        ? { kind: 'behind', entries: commit - applied.index }
+        : { kind: 'no commit index' }
     if (!this.#needsVote) return undefined
-    if (!members.configuration.voters.includes(members.self)) return 'caught up, but not a voter yet'
+    if (!members.configuration.voters.includes(members.self)) return { kind: 'not a voter' }
     // Without self-repair, nothing undoes a later demotion, so the node is then a deliberate learner.
     this.#needsVote = selfRepair
     return undefined

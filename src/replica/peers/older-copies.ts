@@ -1,4 +1,5 @@
 import type { Logger } from 'pino'
+import type { DataAlarm } from '../../health/findings.ts'
 import type { Clock } from '../../clock.ts'
 import { OlderCopyError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
@@ -60,10 +61,10 @@ export class OlderCopies {
   }
 
   /** A problem that needs an operator's attention, if any. */
-  get alarm(): string | undefined {
+  get alarm(): DataAlarm | undefined {
     const { leftBehind } = this.#startStore
     if (leftBehind.length === 0) return undefined
-    return `runs on an older copy of its data: acknowledged writes held by ${leftBehind.join(' and ')} may be missing`
+    return { kind: 'alarm', cause: 'olderCopy', leftBehind }
   }
 
   /** Records this start and resolves once it is durable. It must not be sent to peers before then. */

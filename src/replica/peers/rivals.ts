@@ -1,4 +1,6 @@
 import type { Logger } from 'pino'
+import { textOf } from '../../health/conditions.ts'
+import type { Finding, NotReady } from '../../health/findings.ts'
 import type { Clock } from '../../clock.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { ForeignNode, Transport } from '../../transport/transport.ts'
@@ -67,10 +69,10 @@ export class Rivals {
   }
 
   /**
-   * Describes the other cluster, if it serves clients or has as many nodes as this one has voters. A single leftover
+   * Reports the other cluster, if it serves clients or has as many nodes as this one has voters. A single leftover
    * node must not take a repaired cluster out of service. Rivals with a member's id only keep that member out.
    */
-  get split(): string | undefined {
+  get split(): Finding<'two clusters'> | undefined {
     if (this.#seen.size === 0) return undefined
     const { configuration, others } = this.#deps.members
     const rivals = [...this.#seen.values()]
@@ -78,17 +80,13 @@ export class Rivals {
       .filter((node) => !others.has(node.id) && this.#isSuperseded(node))
     if (rivals.length < configuration.voters.length && !rivals.some(({ inMajority }) => inMajority))
       return undefined
-    const ids = rivals.map(({ id }) => id).sort()
-    return (
-      `two clusters: this one was restored or recovered, but another still runs on ${ids.join(' and ')}. ` +
-      'Stop the nodes of the one that you do not want, and start them with empty data directories'
-    )
+    return { kind: 'two clusters', rivals: rivals.map(({ id }) => id).sort() }
   }
 
   /** The reason why this node must not report that it is ready, if any. */
-  get notReady(): string | undefined {
+  get notReady(): NotReady | undefined {
     const isUnknown = !this.#hasProbed && this.#missingFounders().length > 0
-    return isUnknown ? 'checking that the nodes in --peers do not run another cluster' : this.split
+    return isUnknown ? { kind: 'probing' } : this.split
   }
 
   /** Probes the founders that are not members, when that is due. Must be called once per election timeout. */
@@ -100,7 +98,7 @@ export class Rivals {
     if (this.#isSplitLogged !== (split !== undefined)) {
       this.#isSplitLogged = split !== undefined
       if (split === undefined) logger.info('the other cluster is gone')
-      else logger.error({ rivals: this.list }, split)
+      else logger.error({ rivals: this.list }, textOf(split))
     }
     if (now < this.#probeAt) return
     const missing = this.#missingFounders()

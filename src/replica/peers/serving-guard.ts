@@ -1,3 +1,5 @@
+import { reasonOf } from '../../health/conditions.ts'
+import type { Finding } from '../../health/findings.ts'
 import type { Configuration } from '../../raft/configuration.ts'
 import type { LogIndex, NodeId } from '../../raft/types.ts'
 import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
@@ -10,6 +12,9 @@ interface ServingGuardDeps {
   /** The configuration to use until the log contains one. */
   readonly initial: Configuration
 }
+
+/** The error for clients, with the finding for the node's health. */
+type ServingRefusal = ErrorDetail & { readonly finding: Finding<'connected'> }
 
 /**
  * Decides whether a node may serve its local state. A lagging or partitioned member may: its state is stale, but it
@@ -48,7 +53,7 @@ export class ServingGuard {
   }
 
   /** The reason why this node's state must not be served, or undefined if it may be. */
-  get refusal(): ErrorDetail | undefined {
+  get refusal(): ServingRefusal | undefined {
     const { id, incarnation, initial, state } = this.#deps
     const { applied, configuration: placed } = state.machine
     const configuration = placed?.configuration ?? initial
@@ -57,12 +62,16 @@ export class ServingGuard {
     // has applied that one.
     const isCaughtUp = recorded === 0 ? applied.index >= (this.#joinedAt ?? 0) : recorded === incarnation
     if (applied.index === 0 || !isCaughtUp)
-      return refusal('UNAVAILABLE', `${id} does not have the cluster's data yet: use another node`)
+      return servingRefusal({ kind: 'connected', node: id, cause: 'noData' })
     const isRejected =
       this.#leader === undefined ? this.#rejectedBy.size > 0 : this.#rejectedBy.has(this.#leader)
     const { voters, outgoing, learners } = configuration
     if (!isRejected && (voters.includes(id) || learners.includes(id) || outgoing.includes(id)))
       return undefined
-    return refusal('UNAVAILABLE', `${id} is not a member of the cluster: use another node`)
+    return servingRefusal({ kind: 'connected', node: id, cause: 'notMember' })
   }
+}
+
+function servingRefusal(finding: Finding<'connected'>): ServingRefusal {
+  return { ...refusal('UNAVAILABLE', reasonOf(finding)), finding }
 }

@@ -1,20 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { alarmsOf, unhealthyReason } from '../../../src/api/etcd/admin/health.ts'
-import { conditionOf } from '../../../src/health/problems.ts'
 import { conditionsOf, healthOf, type HealthView } from '../../../src/replica/health/conditions.ts'
 
 const HEALTHY: HealthView = { alarm: undefined, leader: 'n2', notServing: undefined, peers: [] }
 const MEMORY = { node: 'n1', limitBytes: 2 ** 28, usedRatio: 1, isLow: true }
-
-const CASES: readonly (readonly [Partial<HealthView>, kind: string, alarms: string[]])[] = [
-  [{ alarm: 'the state differs from that of n3' }, 'alarm', ['CORRUPT']],
-  [{ alarm: 'two clusters: another runs on n3' }, 'two clusters', ['CORRUPT']],
-  [{ leader: undefined }, 'no leader', []],
-  [{ notServing: "n1 does not have the cluster's data yet" }, 'connected', []],
-  [{ lowSpaceBytes: 1 }, 'disk low', ['NOSPACE']],
-  [{ memory: MEMORY }, 'memory low', ['NOSPACE']],
-]
+const DAMAGED = { kind: 'alarm', cause: 'olderCopy', leftBehind: ['n3'] } as const
+const BEHIND = { kind: 'behind', entries: 5 } as const
 
 const reasonFor = (view: Partial<HealthView>, query: string): string =>
   unhealthyReason(conditionsOf({ ...HEALTHY, ...view }), new URLSearchParams(query))
@@ -24,21 +16,19 @@ describe("a node's conditions", () => {
     assert.deepEqual([conditionsOf(HEALTHY), healthOf([]), reasonFor({}, '')], [[], 'serving', ''])
   })
 
-  it("are recognized by clients, and raise etcd's alarms", () => {
-    for (const [change, kind, alarms] of CASES) {
-      const conditions = conditionsOf({ ...HEALTHY, ...change })
-      const recognized = conditionOf({ reachable: true, health: healthOf(conditions) })
-      assert.deepEqual(
-        [conditions.map((each) => each.kind), recognized, alarmsOf(conditions)],
-        [[kind], kind, alarms],
-      )
-    }
+  it('omit the lag of a node that has no data', () => {
+    const notServing = { kind: 'connected', node: 'n1', cause: 'noData' } as const
+    const conditions = conditionsOf({ ...HEALTHY, notServing, notReady: BEHIND })
+    assert.deepEqual(
+      conditions.map(({ kind }) => kind),
+      ['connected'],
+    )
   })
 
   it('leave the health at `serving` if older clients would mistake them for an alarm', () => {
     const conditions = conditionsOf({
       ...HEALTHY,
-      ...{ isOutOfSpace: true, slowWriteMs: 1500, catchingUp: 'catching up', isQuotaRejecting: true },
+      ...{ isOutOfSpace: true, slowWriteMs: 1500, notReady: BEHIND, isQuotaRejecting: true },
       ...{ rateLimited: 'ann', certificates: [{ warning: 'expires' }, { warning: '' }] },
     })
     assert.deepEqual(
@@ -54,11 +44,11 @@ describe("a node's conditions", () => {
     assert.equal(reasonFor(outage, '?exclude=NOSPACE'), 'RAFT NO LEADER')
     assert.equal(reasonFor(outage, '?exclude=NOSPACE&serializable=true'), '')
     assert.equal(
-      reasonFor({ ...outage, alarm: 'damaged' }, '?exclude=NOSPACE&serializable=true'),
+      reasonFor({ ...outage, alarm: DAMAGED }, '?exclude=NOSPACE&serializable=true'),
       'ALARM CORRUPT',
     )
     assert.equal(
-      reasonFor({ ...outage, alarm: 'damaged' }, '?exclude=NOSPACE&exclude=CORRUPT&serializable=true'),
+      reasonFor({ ...outage, alarm: DAMAGED }, '?exclude=NOSPACE&exclude=CORRUPT&serializable=true'),
       '',
     )
   })

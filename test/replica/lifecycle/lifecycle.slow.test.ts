@@ -49,15 +49,15 @@ describe('readiness', () => {
         const { notReady, lastApplied } = cluster.replica(id).view()
         if (notReady === undefined) {
           assert.ok(lastApplied >= commitIndex)
-          return assert.match([...reasons].join(), /catching up: \d+ log entries behind the leader/)
+          return assert.ok(reasons.has('behind'))
         }
-        reasons.add(notReady)
+        reasons.add(notReady.kind)
       }
       assert.fail('it never became ready')
     }))
 
   for (const [settings, reason] of [
-    [{ join: 'a:1', selfRepair: true }, 'caught up, but not a voter yet'],
+    [{ join: 'a:1', selfRepair: true }, 'not a voter'],
     [{ join: 'a:1', selfRepair: true, joinAs: 'learner' }, undefined],
     [{ join: 'a:1' }, undefined],
   ] as const) {
@@ -68,7 +68,7 @@ describe('readiness', () => {
         (cluster) => {
           const [id] = cluster.followers as [string]
           demote(cluster, id)
-          assert.equal(cluster.replica(id).view().notReady, reason)
+          assert.equal(cluster.replica(id).view().notReady?.kind, reason)
           demote(cluster, id, 'voter')
           assert.equal(cluster.replica(id).view().notReady, undefined)
         },

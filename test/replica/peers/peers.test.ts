@@ -269,10 +269,7 @@ describe('a node on an older copy', () => {
     fixture.peers.handleVerdict('n3', 'leftBehind')
     await fixture.clock.settle()
     await fixture.restart()
-    assert.match(
-      fixture.peers.alarm ?? '',
-      /older copy of its data: acknowledged writes held by n3 may be missing/,
-    )
+    assert.deepEqual(fixture.peers.alarm, { kind: 'alarm', cause: 'olderCopy', leftBehind: ['n3'] })
     assert.equal(fixture.logged.length, 2, 'at once, and at every start')
     assert.match(fixture.logged[1]!, /while n3 was offline, and the cluster has moved on with it/)
     fixture.peers.connected({ ...n2(7), id: 'n3' })

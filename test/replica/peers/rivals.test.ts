@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { textOf } from '../../../src/health/conditions.ts'
+import type { NotReady } from '../../../src/health/findings.ts'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
 import { configurationOf } from '../../../src/raft/configuration.ts'
 import type { ForeignNode } from '../../../src/transport/transport.ts'
@@ -20,7 +22,7 @@ async function successor(...voters: string[]): Promise<Fixture> {
 }
 
 /** Returns why n1 is not ready after it has run for a while. */
-async function notReadyAfter({ clock, peers }: Fixture, seconds: number): Promise<string | undefined> {
+async function notReadyAfter({ clock, peers }: Fixture, seconds: number): Promise<NotReady | undefined> {
   for (let second = 0; second < seconds; second++) {
     peers.rivals.check()
     await clock.advance(1000)
@@ -31,16 +33,16 @@ async function notReadyAfter({ clock, peers }: Fixture, seconds: number): Promis
 describe('a restored node', () => {
   it('is not ready until it has asked the founders that it lacks', async () => {
     const fixture = await successor('n1')
-    assert.match(fixture.peers.rivals.notReady!, /checking/)
+    assert.equal(fixture.peers.rivals.notReady?.kind, 'probing')
     assert.equal(await notReadyAfter(fixture, 1), undefined)
   })
 
   it('is not ready while they run the old cluster, and says so once', async () => {
     const fixture = await successor('n1')
     for (const id of ['n2', 'n3']) fixture.foreignNodes.set(`${id}:1`, foreign(id))
-    assert.match((await notReadyAfter(fixture, 30))!, /^two clusters: .* n2 and n3\. Stop/)
-    assert.equal(fixture.peers.alarm, fixture.peers.rivals.notReady)
-    assert.deepEqual(fixture.logged, [fixture.peers.alarm])
+    assert.deepEqual(await notReadyAfter(fixture, 30), { kind: 'two clusters', rivals: ['n2', 'n3'] })
+    assert.deepEqual(fixture.peers.alarm, fixture.peers.rivals.notReady)
+    assert.deepEqual(fixture.logged, [textOf(fixture.peers.alarm!)])
     fixture.foreignNodes.clear()
     assert.equal(await notReadyAfter(fixture, 1), undefined)
   })
@@ -48,7 +50,7 @@ describe('a restored node', () => {
   it('is not ready while another cluster takes it for a member, even one that is not in its settings', async () => {
     const fixture = await successor('n1', 'n2', 'n3')
     fixture.peers.foreign(foreign('n7', { clusterId: UNRELATED, claimsId: true, inMajority: true }))
-    assert.match((await notReadyAfter(fixture, 6))!, /n7/)
+    assert.deepEqual(await notReadyAfter(fixture, 6), { kind: 'two clusters', rivals: ['n7'] })
     assert.equal(await notReadyAfter(fixture, 8), undefined)
   })
 
@@ -58,7 +60,7 @@ describe('a restored node', () => {
     assert.equal(await notReadyAfter(fixture, 2), undefined)
     assert.deepEqual(fixture.peers.rivals.list, [{ id: 'n3', peerAddress: 'n3:1' }])
     fixture.foreignNodes.set('n3:1', foreign('n3', { inMajority: true }))
-    assert.match((await notReadyAfter(fixture, 2))!, /two clusters/)
+    assert.deepEqual(await notReadyAfter(fixture, 2), { kind: 'two clusters', rivals: ['n3'] })
   })
 
   it('ignores an unrelated cluster that has taken over the address of a founder', async () => {

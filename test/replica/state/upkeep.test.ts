@@ -3,6 +3,7 @@ import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { pino } from 'pino'
+import { textOf } from '../../../src/health/conditions.ts'
 import type { Clock } from '../../../src/clock.ts'
 import { type StopError, DamagedDataError } from '../../../src/errors.ts'
 import { Prefix, prefixBytes } from '../../../src/kv/layout.ts'
@@ -123,7 +124,7 @@ describe('a node that monitors state hashes', () => {
     const answers = { n2: at10('x'), n3: at10('a') }
     const { watch, told } = watching('a', answers)
     await watch.check()
-    assert.match(watch.alarm!, / n2 after entry 10: a majority agrees with this node/)
+    assert.match(textOf(watch.alarm!), / n2 after entry 10: a majority agrees with this node/)
     answers.n2 = at10('a')
     await watch.check()
     assert.deepEqual([watch.alarm, told], [undefined, []])
@@ -133,7 +134,7 @@ describe('a node that monitors state hashes', () => {
     const { watch, told } = watching('a', { n2: at10('x'), n3: new Error('unreachable') })
     await watch.check()
     assert.deepEqual(told, ['suspicious'])
-    assert.match(watch.alarm!, /cannot determine which state is damaged/)
+    assert.match(textOf(watch.alarm!), /cannot determine which state is damaged/)
   })
 
   it('keeps only the newest digests', () => {

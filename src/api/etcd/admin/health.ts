@@ -1,19 +1,9 @@
-import type { ConditionKind } from '../../../health/conditions.ts'
+import { CONDITIONS, ETCD_ALARMS, type EtcdAlarm } from '../../../health/conditions.ts'
 import type { NodeCondition } from '../../../replica/health/conditions.ts'
 
-/** The members of etcd's `AlarmType` enum. */
-export type Alarm = 'NOSPACE' | 'CORRUPT'
-
-const ALARMS: readonly (readonly [Alarm, readonly ConditionKind[]])[] = [
-  ['NOSPACE', ['disk low', 'no writes', 'memory low']],
-  ['CORRUPT', ['alarm', 'two clusters']],
-]
-
 /** The node's conditions, as etcd's alarms. */
-export function alarmsOf(conditions: readonly NodeCondition[]): Alarm[] {
-  return ALARMS.filter(([, kinds]) => conditions.some(({ kind }) => kinds.includes(kind))).map(
-    ([alarm]) => alarm,
-  )
+export function alarmsOf(conditions: readonly NodeCondition[]): EtcdAlarm[] {
+  return ETCD_ALARMS.filter((alarm) => conditions.some(({ kind }) => CONDITIONS[kind].etcdAlarm === alarm))
 }
 
 /**
@@ -24,5 +14,6 @@ export function unhealthyReason(conditions: readonly NodeCondition[], query: URL
   const alarm = alarmsOf(conditions).find((each) => !query.getAll('exclude').includes(each))
   if (alarm !== undefined) return `ALARM ${alarm}`
   const needsLeader = query.get('serializable') !== 'true'
-  return needsLeader && conditions.some(({ kind }) => kind === 'no leader') ? 'RAFT NO LEADER' : ''
+  const lacksLeader = conditions.some(({ kind }) => CONDITIONS[kind].fails === 'leader')
+  return needsLeader && lacksLeader ? 'RAFT NO LEADER' : ''
 }

@@ -1,4 +1,5 @@
 import { crc32 } from 'node:zlib'
+import { type EtcdAlarm, textOf } from '../../../health/conditions.ts'
 import { ADMIN_ONLY, ANY_USER } from '../../../kv/access/permissions.ts'
 import { status } from '../../../rpc/status.ts'
 import { WHOLE_RANGE, keyAfter } from '../../../wire/range.ts'
@@ -10,7 +11,7 @@ import { memberIdOf, type EtcdNode } from '../node.ts'
 import { uint } from '../kv/ranges.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
 import type { MethodHandler } from '../calls.ts'
-import { type Alarm, alarmsOf } from './health.ts'
+import { alarmsOf } from './health.ts'
 
 /** The etcd release whose API this implements. Clients use it for feature detection. */
 export const ETCD_VERSION = '3.7.4'
@@ -21,7 +22,7 @@ const DEFAULT_QUOTA = 2 * 1024 ** 3
 
 const BLOCK_BYTES = 4096
 
-const ALARM_TYPES: Readonly<Record<Alarm, number>> = Object.freeze({ NOSPACE: 1, CORRUPT: 2 })
+const ALARM_TYPES: Readonly<Record<EtcdAlarm, number>> = Object.freeze({ NOSPACE: 1, CORRUPT: 2 })
 
 /** Values of the `AlarmAction` enum. */
 const LIST = 0
@@ -55,7 +56,7 @@ export function maintenanceMethods(node: EtcdNode): Readonly<Record<string, Meth
         raftAppliedIndex: lastApplied,
         errors: [
           ...(leader === undefined ? [errors.noLeader.message] : []),
-          ...(alarm ? [alarm] : []),
+          ...(alarm ? [textOf(alarm)] : []),
           ...alarmsOf(node.deps.conditions()).map((each) => `memberID:${self} alarm:${each} `),
         ],
         isLearner: member?.voter === false,

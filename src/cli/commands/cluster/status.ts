@@ -41,18 +41,14 @@ export function addStatus(program: Command, invocation: Invocation): void {
           : [statusColumns(status, width)]
       const lines = (notes: readonly string[], color: keyof Colors) =>
         notes.flatMap((note) => wrap(paint.plain(note), width)).map((line) => paint[color](line))
-      const problems = problemLines(status)
       const output = [
         ...tables.map((columns) => `${tableOf(columns, paint)}\n`),
-        ...lines(problems, 'bad'),
+        ...lines(problemLines(status), 'bad'),
         ...lines(
           [...voterLines(status), ...remedies(status), ...upgradeLines(status), ...fastWriteLines(status)],
           'plain',
         ),
-        ...lines(
-          replicationLines(status).filter((line) => !problems.includes(line)),
-          'plain',
-        ),
+        ...lines(replicationLines(status), 'plain'),
         ...lines([summaryOf(status)], status.leader ? 'plain' : 'bad'),
       ]
       await printTable(call, status, output.join('\n'))
@@ -173,11 +169,15 @@ function voterLines({ leader, nodes }: ClusterStatus): string[] {
   return [`${mismatch} ${advice} With Helm, change \`replicas\` instead of using \`kubectl scale\`.`]
 }
 
-/** One line each for the archive and the standby, if configured. */
+/** One line each for the archive and the standby, if configured and not already listed as a problem. */
 function replicationLines(status: ClusterStatus): string[] {
   const archive = archiveOf(status)
   const follow = followStatusOf(status)
-  return [...(archive ? [describeArchive(archive)] : []), ...(follow ? [describeStandby(follow)] : [])]
+  const listed = new Set(problemsOf(status).map(({ kind }) => kind))
+  return [
+    ...(archive && !listed.has('archive') ? [describeArchive(archive)] : []),
+    ...(follow && !listed.has('standby') ? [describeStandby(follow)] : []),
+  ]
 }
 
 function versionOf({ version, buildCommit }: NodeStatus): string | null {

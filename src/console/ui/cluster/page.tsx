@@ -3,7 +3,6 @@ import { useState } from 'preact/hooks'
 import { formatBytes, formatCount } from '../../../format.ts'
 import { type ActivityMetric, metricOf, formatMetric } from '../../../health/activity.ts'
 import { remedyOf } from '../../../health/conditions.ts'
-import { conditionOf } from '../../../health/problems.ts'
 import { summaryOf } from '../../../health/summaries.ts'
 import type { NodeOverview } from '../../cluster/messages.ts'
 import { ErrorNotice } from '../components.tsx'
@@ -92,8 +91,7 @@ function NodeCard({
   readonly index: number
   readonly overview: ClusterState
 }) {
-  const { id, details, lag } = node
-  const condition = conditionOf(node)
+  const { id, condition, details, lag } = node
   const tone = condition === 'serving' ? 'good' : condition === 'connected' ? 'warn' : 'bad'
   const problems = overview.problems.filter((problem) => problem.node === id)
   const isLeader = id === overview.leader && node.reachable
