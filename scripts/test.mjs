@@ -1,21 +1,9 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { availableParallelism, constants } from 'node:os'
-import { dirname, join, relative } from 'node:path'
+import { join, relative } from 'node:path'
 import { parseArgs } from 'node:util'
+import { isInSuite, isSelected, SLOW_SUFFIX, SUITES } from './lib/suites.mjs'
 import { runTestFiles } from './lib/test-file.mjs'
-
-/** Suites that need more than Node.js, or several minutes. Each runs only when a path on the command line names it. */
-export const SUITES = [
-  'test/browser/',
-  'test/docker/',
-  'test/cluster/long/',
-  'test/packages/',
-  'test/site/',
-  'test/recorded/releases/',
-  'examples/',
-]
-
-const SLOW_SUFFIX = '.slow.test.ts'
 
 /** Tests that start CPU-heavy processes. At most one runs per two CPUs. */
 const HEAVY = ['test/cluster/', 'test/chaos/local', 'test/docker/', 'test/campaigns/maelstrom/workbench']
@@ -124,25 +112,6 @@ function testFiles(root) {
   )
   const tests = paths.filter((path) => /\.test\.(ts|mjs)$/.test(path))
   return tests.map((path) => relative(root, path).replaceAll('\\', '/')).sort()
-}
-
-/**
- * @param {string} file
- * @param {Options} options
- */
-function isSelected(file, { paths, slow }) {
-  const named = paths.map((path) => path.replace(/^\.\//, ''))
-  const suite = SUITES.find((directory) => file.startsWith(directory))
-  if (suite !== undefined) return named.some((path) => `${path}/`.startsWith(suite) && file.startsWith(path))
-  const matches = named.length === 0 || named.some((path) => file.includes(path))
-  if (!file.endsWith(SLOW_SUFFIX)) return matches && !slow
-  if (slow) return matches
-  return named.some((path) => file.startsWith(path) && path.length > dirname(file).length + 1)
-}
-
-/** @param {string} file */
-function isInSuite(file) {
-  return SUITES.some((directory) => file.startsWith(directory))
 }
 
 /** @param {string} file */

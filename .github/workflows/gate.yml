@@ -9,7 +9,8 @@ permissions:
   contents: read
 
 concurrency:
-  group: gate-${{ github.ref }}
+  # A push checks only its own commits, so the next push must not cancel it.
+  group: gate-${{ github.event.pull_request.number || github.sha }}
   cancel-in-progress: true
 
 jobs:
@@ -19,10 +20,12 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # Some checks build earlier releases.
+          # The gate compares with the base, and some checks build earlier releases.
           fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
           node-version: 24
       # Root installs packages and mounts disk images.
       - run: sudo --preserve-env env "PATH=$PATH" bash .ci/run
+        env:
+          CHECK_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}

@@ -7,7 +7,7 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { nodeVersions, provide, provideNode, ROOT } from './needs.mjs'
 import { hasPassed, readReport, statusOf, writeReport } from './report.mjs'
 import { countsOf, runStep, skippedOutcome } from './step.mjs'
-import { CHECKS, secondsOf } from './table.mjs'
+import { CHECKS, findCheck, parseChecks, secondsOf, timeoutOf } from './table.mjs'
 
 /** @typedef {import('./report.mjs').Entry} Entry */
 
@@ -109,7 +109,7 @@ function isChosen({ name, node }) {
 
 /** @param {Entry} entry */
 function checkOf({ name }) {
-  return /** @type {import('./table.mjs').Check} */ (CHECKS.find((check) => check.name === name))
+  return /** @type {import('./table.mjs').Check} */ (findCheck(name))
 }
 
 /**
@@ -127,8 +127,8 @@ async function run(entry) {
   const nodeEnv = provideNode(node)
   if (nodeEnv === undefined)
     return { ...skippedOutcome(`Node.js ${node} cannot be installed`), ...context, nodeVersion: '' }
-  const { needs, seconds } = checkOf(entry)
-  const env = provide(needs, nodeEnv)
+  const check = checkOf(entry)
+  const env = provide(check.needs, nodeEnv)
   const log = join(dir, `${name}-${node}.log`)
   writeFileSync(log, '')
   let latest = ''
@@ -137,8 +137,7 @@ async function run(entry) {
     latest = line.trim() || latest
   }
   const progress = setInterval(() => console.log(`  … ${latest.slice(0, 160)}`), PROGRESS_MS)
-  // A check's first run also downloads and builds.
-  const outcome = await runStep(command, { env, limitSeconds: 900 + 3 * seconds, onLine })
+  const outcome = await runStep(command, { env, limitSeconds: timeoutOf(check), onLine })
   clearInterval(progress)
   return { ...outcome, ...context, nodeVersion: outputOf('node', ['--version'], env) }
 }
@@ -150,11 +149,11 @@ function outputOf(file, args, env) {
 
 /** @param {string} text */
 function parseNames(text) {
-  const names = text.split(',')
-  const unknown = names.find((name) => !CHECKS.some((check) => check.name === name))
-  if (unknown !== undefined)
-    throw new InvalidArgumentError(`There is no check "${unknown}"; --help lists them.`)
-  return names
+  try {
+    return parseChecks(text).map(({ name }) => name)
+  } catch (error) {
+    throw new InvalidArgumentError(/** @type {Error} */ (error).message)
+  }
 }
 
 /** @param {string} text */

@@ -37,11 +37,12 @@ const PACKAGES = {
  *
  * @param {readonly Need[]} needs
  * @param {NodeJS.ProcessEnv} env
+ * @param {number} deadline when to give up, in seconds since this process started
  * @returns {NodeJS.ProcessEnv} the environment in which the programs are found
  */
-export function provide(needs, env) {
+export function provide(needs, env, deadline = Infinity) {
   return needs.reduce(
-    (found, need) => (need === 'etcd' ? provideEtcd(found) : providePackage(need, found)),
+    (found, need) => (need === 'etcd' ? provideEtcd(found, deadline) : providePackage(need, found, deadline)),
     env,
   )
 }
@@ -49,8 +50,9 @@ export function provide(needs, env) {
 /**
  * @param {keyof typeof PACKAGES} need
  * @param {NodeJS.ProcessEnv} env
+ * @param {number} deadline
  */
-function providePackage(need, env) {
+function providePackage(need, env, deadline) {
   /** @type {{ program: string, debian?: string, conda?: string }} */
   const { program, debian, conda } = PACKAGES[need]
   const prefix = join(TOOLS, need)
@@ -59,18 +61,26 @@ function providePackage(need, env) {
   console.log(`installing ${need}`)
   if (debian !== undefined && process.getuid?.() === 0) {
     const install = () =>
-      run('apt-get', ['install', '--yes', '--no-install-recommends', ...debian.split(' ')], env)
-    if (!install() && run('apt-get', ['update'], env)) install()
+      run('apt-get', ['install', '--yes', '--no-install-recommends', ...debian.split(' ')], env, deadline)
+    if (!install() && run('apt-get', ['update'], env, deadline)) install()
   } else if (conda !== undefined)
-    run('micromamba', ['create', '--yes', '--prefix', prefix, '--channel', 'conda-forge', conda], env)
+    run(
+      'micromamba',
+      ['create', '--yes', '--prefix', prefix, '--channel', 'conda-forge', conda],
+      env,
+      deadline,
+    )
   if (!isOnPath(program, withPrefix)) console.log(`could not install ${need}: put ${program} on the PATH`)
   return withPrefix
 }
 
-/** @param {NodeJS.ProcessEnv} env */
-function provideEtcd(env) {
-  const withGo = providePackage('go', env)
-  const dir = etcdDirectory(withGo)
+/**
+ * @param {NodeJS.ProcessEnv} env
+ * @param {number} deadline
+ */
+function provideEtcd(env, deadline) {
+  const withGo = providePackage('go', env, deadline)
+  const dir = etcdDirectory(withGo, deadline)
   if (dir === undefined) return env
   return { ...withGo, ETCD: join(dir, 'etcd'), ETCDCTL: join(dir, 'etcdctl'), ETCDUTL: join(dir, 'etcdutl') }
 }
@@ -82,7 +92,7 @@ function provideEtcd(env) {
  * @param {NodeJS.ProcessEnv} env
  * @returns {string | undefined} undefined if Go cannot build them
  */
-export function etcdDirectory(env) {
+export function etcdDirectory(env, deadline = Infinity) {
   const dir = join(TOOLS, `etcd-${ETCD_RELEASE}`)
   const found = [...(env.ETCD ? [dirname(env.ETCD)] : []), dir].find(hasEtcd)
   if (found !== undefined) return found
@@ -96,7 +106,7 @@ export function etcdDirectory(env) {
     ['get', '-tool', ...modules],
     ['install', 'tool'],
   ]
-  if (!steps.every((args) => run('go', args, goEnv, dir))) return undefined
+  if (!steps.every((args) => run('go', args, goEnv, deadline, dir))) return undefined
   renameSync(join(dir, 'server'), join(dir, 'etcd'))
   return dir
 }
@@ -152,11 +162,13 @@ function isOnPath(program, { PATH = '' }) {
  * @param {string[]} args
  * @param {NodeJS.ProcessEnv} env
  */
-function run(program, args, env, cwd = ROOT) {
+function run(program, args, env, deadline = Infinity, cwd = ROOT) {
+  const seconds = Math.min(15 * 60, deadline - process.uptime())
+  if (seconds <= 0) return false
   const options = {
     cwd,
     env: { ...env, DEBIAN_FRONTEND: 'noninteractive' },
-    timeout: 15 * 60_000,
+    timeout: Math.ceil(seconds * 1000),
     maxBuffer: 2 ** 28,
   }
   const { status, stderr, error } = spawnSync(program, args, options)

@@ -2,6 +2,7 @@
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { countsOf } from './step.mjs'
+import { ALIASES } from './table.mjs'
 
 /**
  * @typedef {object} Entry one check on one version of Node.js
@@ -37,7 +38,20 @@ export function hasPassed({ entries }) {
  */
 export function readReport(dir) {
   const file = join(dir, 'report.json')
-  return existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')) : undefined
+  if (!existsSync(file)) return undefined
+  /** @type {Report} */
+  const report = JSON.parse(readFileSync(file, 'utf8'))
+  return { ...report, entries: report.entries.map(withoutAlias) }
+}
+
+/** @type {(entry: Entry) => Entry} */
+function withoutAlias(entry) {
+  const name = ALIASES.get(entry.name) ?? entry.name
+  return {
+    ...entry,
+    name,
+    command: entry.command.replace(`campaign -- ${entry.name} `, `campaign -- ${name} `),
+  }
 }
 
 /**

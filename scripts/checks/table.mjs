@@ -1,4 +1,5 @@
-// Every check of the project. `.ci/run`, `npm run campaign` and the table in docs/testing.md all come from here.
+// Every check of the project. `.ci/run`, `npm run check`, `npm run campaign` and the table in docs/testing.md all come
+// from here. paths.mjs has the paths that each check covers.
 
 /**
  * @typedef {object} Check
@@ -7,19 +8,21 @@
  * @property {string} summary what it looks for
  * @property {string} command a shell command, in which SEED stands for a number
  * @property {import('./needs.mjs').Need[]} needs
- * @property {'always' | 'share' | 'never'} gate whether every gate runs it, one share does, or only the full run
+ * @property {'always' | 'share' | 'change'} gate whether every gate runs it, one share does, or neither. Any gate
+ *   runs it for a change that it covers.
  * @property {boolean} usesOwnNode whether the result is the same whichever Node.js starts it
  * @property {boolean} readsShared whether it skips parts without test data from outside this repository
+ * @property {boolean} needsCommit whether it refuses a tree with uncommitted changes
  * @property {boolean} isCampaign whether `campaigns` has a program of this name
  */
 
-/** @typedef {Partial<Pick<Check, 'needs' | 'gate' | 'usesOwnNode' | 'readsShared'>>} Traits */
+/** @typedef {Partial<Pick<Check, 'needs' | 'gate' | 'usesOwnNode' | 'readsShared' | 'needsCommit'>>} Traits */
 
 /** @type {(name: string, seconds: number, summary: string, command: string, traits?: Traits) => Check} */
 function check(name, seconds, summary, command, traits = {}) {
-  const { needs = [], gate = 'share', usesOwnNode = false, readsShared = false } = traits
+  const { needs = [], gate = 'share', usesOwnNode = false, readsShared = false, needsCommit = false } = traits
   const isCampaign = `${command} `.startsWith(campaign(`${name} `))
-  return { name, seconds, summary, command, needs, gate, usesOwnNode, readsShared, isCampaign }
+  return { name, seconds, summary, command, needs, gate, usesOwnNode, readsShared, needsCommit, isCampaign }
 }
 
 /** @param {string} args */
@@ -35,52 +38,100 @@ const KUBERNETES = { usesOwnNode: true }
 export const CHECKS = [
   check('test', 250, 'bugs that show quickly, with only Node.js', 'npm test', { gate: 'always', needs: ['age'], readsShared: true }),
   check('slow', 310, 'bugs that take real processes or many seeds', 'npm test -- --slow', { gate: 'always', needs: ['helm', 'strace'] }),
-  check('releases', 45, "changes to a release's interfaces", 'npm test -- test/recorded/releases/ --timeout 300', { gate: 'always' }),
+  check('released-interfaces', 45, "changes to a release's interfaces", 'npm test -- test/recorded/releases/ --timeout 300', { gate: 'always' }),
   check('verify', 240, 'errors of types, lint, formatting and imports', 'npm run --silent verify', { gate: 'always', usesOwnNode: true }),
   check('sim', 170, 'bugs between features in simulated clusters', campaign('sim --from SEED --seeds 200'), { gate: 'always' }),
-  check('core', 135, 'Raft and linearizability bugs in longer runs', campaign('sim --core --from SEED --seeds 300 --rate 8')),
-  check('self-repair', 145, "the same with lost disks and an operator's mistakes", campaign('sim --self-repair --from SEED --seeds 200 --rate 4')),
-  check('leases', 80, 'the same with leases and locks', campaign('sim --core --from SEED --seeds 60 --rate 8 --lease-holders 2 --lock-takers 3')),
-  check('recovery', 80, 'the same with archives, standbys and restores', campaign('sim --recovery --from SEED --seeds 300')),
-  check('successors', 60, 'the same when a lagging node takes over', campaign('sim --recovery --from SEED --seeds 100 --nodes 3 --faults lagging-successor')),
+  check('sim-core', 135, 'Raft and linearizability bugs in longer runs', campaign('sim --core --from SEED --seeds 300 --rate 8')),
+  check('sim-self-repair', 145, "the same with lost disks and an operator's mistakes", campaign('sim --self-repair --from SEED --seeds 200 --rate 4')),
+  check('sim-leases', 80, 'the same with leases and locks', campaign('sim --core --from SEED --seeds 60 --rate 8 --lease-holders 2 --lock-takers 3')),
+  check('sim-recovery', 80, 'the same with archives, standbys and restores', campaign('sim --recovery --from SEED --seeds 300')),
+  check('sim-lagging-leader', 60, 'the same when a lagging node takes over', campaign('sim --recovery --from SEED --seeds 100 --nodes 3 --faults lagging-successor')),
   check('spec', 300, 'flaws in the protocol, and code that departs from it', campaign('spec --seed SEED'), { needs: ['spin'], usesOwnNode: true }),
-  check('clusters', 540, 'bugs in long-running clusters', 'npm test -- test/cluster/long', { needs: ['strace'] }),
+  check('long-clusters', 540, 'bugs in long-running clusters', 'npm test -- test/cluster/long', { needs: ['strace'] }),
   check('soak', 90, 'lost or duplicated writes under kill -9', campaign('soak --seed SEED --kills 100')),
-  check('members', 40, 'the same while nodes are replaced', campaign('soak --seed SEED --kills 12 --replace')),
-  check('rolling', 25, 'the same during rolling restarts', campaign('soak --seed SEED --rolling 3 --move')),
+  check('soak-replace-nodes', 40, 'the same while nodes are replaced', campaign('soak --seed SEED --kills 12 --replace')),
+  check('soak-rolling-restarts', 25, 'the same during rolling restarts', campaign('soak --seed SEED --rolling 3 --move')),
   check('coordination', 70, 'missed changes, doubly held locks and lost jobs', campaign('coordination --seed SEED')),
   check('maelstrom', 50, 'wrong results on a Maelstrom-style network', campaign('maelstrom --seed SEED --nemesis partition --time-limit 40')),
-  check('lists', 50, 'the same for transactions', campaign('maelstrom --seed SEED -w txn-list-append --nemesis partition --time-limit 40')),
+  check('maelstrom-transactions', 50, 'the same for transactions', campaign('maelstrom --seed SEED -w txn-list-append --nemesis partition --time-limit 40')),
   check('power-cuts', 300, 'writes that a power cut loses on ext4', campaign('power-cuts --seed SEED'), { needs: ['strace'] }),
-  check('xfs', 300, 'the same on XFS', campaign('power-cuts --seed SEED --fs xfs'), { needs: ['strace', 'xfsprogs'] }),
+  check('power-cuts-xfs', 300, 'the same on XFS', campaign('power-cuts --seed SEED --fs xfs'), { needs: ['strace', 'xfsprogs'] }),
   check('disk-faults', 210, 'mishandled write errors', campaign('disk-faults'), { needs: ['strace'] }),
   check('disk-space', 80, 'space that is never reclaimed', campaign('disk-space --seed SEED')),
   check('damage', 25, 'undetected file corruption', campaign('damage --seed SEED')),
-  check('large-damage', 45, 'the same in a store that starts from summaries', campaign('damage --seed SEED --large --count 100')),
+  check('damage-large-store', 45, 'the same in a store that starts from summaries', campaign('damage --seed SEED --large --count 100')),
   check('overload', 540, 'heavy clients that stall or kill a node', campaign('overload --no-latency-check'), { needs: ['h2load'] }),
-  check('rate-limits', 60, 'the same with rate limits', campaign('overload --rate-limit --no-latency-check'), { needs: ['h2load'] }),
-  check('large-values', 600, 'responses that outgrow the memory limit', campaign('overload --large-values --memory 256')),
-  check('work', 45, 'transactions that do too much work for their size', campaign('work --seed SEED')),
+  check('overload-rate-limits', 60, 'the same with rate limits', campaign('overload --rate-limit --no-latency-check'), { needs: ['h2load'] }),
+  check('overload-large-values', 600, 'responses that outgrow the memory limit', campaign('overload --large-values --memory 256')),
+  check('transaction-cost', 45, 'transactions that do too much work for their size', campaign('transaction-cost --seed SEED')),
   check('http2', 35, 'HTTP/2 protocol errors', campaign('http2 --seed SEED --seconds 30')),
   check('fuzz', 60, 'input that crashes or hangs a parser', campaign('fuzz --short')),
-  check('decoders', 120, 'the same for every message type', 'BALSA_BAD_INPUTS=500 npm test -- test/wire/bad-input --timeout 600'),
+  check('fuzz-decoders', 120, 'the same for every message type', 'BALSA_BAD_INPUTS=500 npm test -- test/wire/bad-input --timeout 600'),
   check('robustness', 155, "responses and events that etcd's validators reject", campaign('robustness --seed SEED --short'), { needs: ['go'] }),
   check('compare-etcd', 25, "responses that differ from etcd's", campaign('compare-etcd --seed SEED'), { needs: ['etcd'] }),
   check('move-etcd', 30, 'data changed by a move from or to etcd', campaign('move-etcd --seed SEED'), { needs: ['etcd'] }),
   check('interop', 90, 'failures with gRPC in Go, Python and JavaScript', campaign('interop'), { needs: ['go'] }),
   check('compat', 560, 'incompatibilities with other software', campaign('compat'), { needs: ['postgresql', 'nginx', 'haproxy', 'caddy', 'prometheus', 'strace'], readsShared: true }),
-  check('etcd-suites', 1200, "failures in etcd's and Kubernetes' own tests", campaign('compat etcdctl etcd kubernetes'), { gate: 'never', needs: ['go', 'etcd'] }),
+  check('etcd-suites', 1200, "failures in etcd's and Kubernetes' own tests", campaign('compat etcdctl etcd kubernetes'), { gate: 'change', needs: ['go', 'etcd'] }),
   check('browser', 80, 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
   check('packages', 205, 'packages and examples that fail once installed', 'npm test -- test/packages examples/ --timeout 400'),
-  check('site', 240, 'broken links, search and layout on the website', 'npm test -- test/site --timeout 900', { gate: 'never', needs: ['chromium'], usesOwnNode: true }),
-  check('release', 900, 'executables and packages that fail once downloaded', campaign('release'), { gate: 'never', needs: ['qemu', 'systemd'], usesOwnNode: true }),
+  check('site', 240, 'broken links, search and layout on the website', 'npm test -- test/site --timeout 900', { gate: 'change', needs: ['chromium'], usesOwnNode: true }),
+  check('release', 900, 'executables and packages that fail once downloaded', campaign('release'), { gate: 'change', needs: ['qemu', 'systemd'], usesOwnNode: true, needsCommit: true }),
   check('docker', 600, 'bugs in the image and the Compose files', 'bash .ci/docker', { usesOwnNode: true }),
   check('kubernetes', 625, 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,upgrade,lose-majority'), KUBERNETES),
-  check('rollouts', 490, 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), KUBERNETES),
-  check('restores', 910, 'clusters that an interrupted restore splits', campaign('kubernetes --only restore,recover,install-restore'), KUBERNETES),
-  check('accounts', 760, 'pods that lose access when their token is replaced', campaign('kubernetes --only service-account'), KUBERNETES),
+  check('kubernetes-rollouts', 490, 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), KUBERNETES),
+  check('kubernetes-restores', 910, 'clusters that an interrupted restore splits', campaign('kubernetes --only restore,recover,install-restore'), KUBERNETES),
+  check('kubernetes-token-rotation', 760, 'pods that lose access when their token is replaced', campaign('kubernetes --only service-account'), KUBERNETES),
   check('mutants', 740, 'deliberate bugs that no test catches', campaign('mutants'), { usesOwnNode: true }),
 ]
+
+/** Other names that are accepted wherever a check's name is. */
+export const ALIASES = new Map([
+  ['releases', 'released-interfaces'],
+  ['core', 'sim-core'],
+  ['self-repair', 'sim-self-repair'],
+  ['leases', 'sim-leases'],
+  ['recovery', 'sim-recovery'],
+  ['successors', 'sim-lagging-leader'],
+  ['clusters', 'long-clusters'],
+  ['members', 'soak-replace-nodes'],
+  ['rolling', 'soak-rolling-restarts'],
+  ['lists', 'maelstrom-transactions'],
+  ['xfs', 'power-cuts-xfs'],
+  ['large-damage', 'damage-large-store'],
+  ['rate-limits', 'overload-rate-limits'],
+  ['large-values', 'overload-large-values'],
+  ['work', 'transaction-cost'],
+  ['decoders', 'fuzz-decoders'],
+  ['rollouts', 'kubernetes-rollouts'],
+  ['restores', 'kubernetes-restores'],
+  ['accounts', 'kubernetes-token-rotation'],
+])
+
+export const NAME_WIDTH = Math.max(...CHECKS.map(({ name }) => name.length))
+
+/** @param {string} name or an alias */
+export function findCheck(name) {
+  return CHECKS.find((it) => it.name === (ALIASES.get(name) ?? name))
+}
+
+/** @param {string} names or aliases, separated by commas */
+export function parseChecks(names) {
+  return names.split(',').map((name) => {
+    const found = findCheck(name)
+    if (found === undefined) throw new Error(`There is no check "${name}"; --help lists them.`)
+    return found
+  })
+}
+
+/**
+ * The seconds after which a check counts as hung. Its first run also downloads and builds.
+ *
+ * @param {Check} check
+ */
+export function timeoutOf({ seconds }) {
+  return 900 + 3 * seconds
+}
 
 /**
  * The options with which the full run can pass on GitHub's runners. They have no shared test data, and the Kubernetes

@@ -1,4 +1,4 @@
-import { CHECKS } from '../checks/table.mjs'
+import { CHECKS, findCheck } from '../checks/table.mjs'
 
 /** @typedef {Record<string, [file: string, summary: string]>} Group */
 
@@ -47,17 +47,25 @@ export function findProgram(script, args) {
   if (OTHERS[script] !== undefined) return { file: OTHERS[script], args }
   if (GROUPS[script] === undefined) return undefined
   const { group, noun, example } = GROUPS[script]
+  const width = Math.max(...Object.keys(group).map((name) => name.length))
   const help = [
     `Usage: npm run ${script} -- NAME [options]`,
     '',
-    ...Object.entries(group).map(([name, [, summary]]) => `  ${name.padEnd(14)}${summary}`),
+    ...Object.entries(group).map(([name, [, summary]]) => `  ${name.padEnd(width)}  ${summary}`),
     '',
     `To list a ${noun}'s options: npm run ${script} -- NAME --help`,
     `Example: npm run ${script} -- ${example}`,
   ].join('\n')
   const isDefault = script === 'bench' && (args[0] ?? '-').startsWith('-')
-  const [name = 'help', ...rest] = isDefault ? ['load', ...args] : args
-  if (['help', '--help', '-h'].includes(name)) return { help, exitCode: 0 }
+  const [given = 'help', ...rest] = isDefault ? ['load', ...args] : args
+  if (['help', '--help', '-h'].includes(given)) return { help, exitCode: 0 }
+  const check = script === 'campaign' ? findCheck(given) : undefined
+  if (check?.isCampaign === false)
+    return {
+      help: `"${given}" is a check, not a campaign. Run: npm run check -- --only ${check.name}`,
+      exitCode: 2,
+    }
+  const name = check?.name ?? given
   const [file] = Object.hasOwn(group, name) ? (group[name] ?? []) : []
   if (file === undefined) return { help: `unknown ${noun} "${name}"\n\n${help}`, exitCode: 2 }
   return { file, args: rest }

@@ -5,10 +5,19 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { STEPS } from '../../campaigns/kubernetes/steps.ts'
 import { nodeVersions, ROOT } from '../../scripts/checks/needs.mjs'
-import { type Entry, hasPassed, toMarkdown } from '../../scripts/checks/report.mjs'
+import { type Entry, hasPassed, toMarkdown, writeReport } from '../../scripts/checks/report.mjs'
 import { outcomeOf, runStep, skippedOutcome } from '../../scripts/checks/step.mjs'
-import { CHECKS, nightlyExclusions, secondsOf, SHARE_SECONDS, sharesOf } from '../../scripts/checks/table.mjs'
-import { SUITES } from '../../scripts/test.mjs'
+import {
+  ALIASES,
+  CHECKS,
+  findCheck,
+  nightlyExclusions,
+  secondsOf,
+  SHARE_SECONDS,
+  sharesOf,
+} from '../../scripts/checks/table.mjs'
+import { SUITES } from '../../scripts/lib/suites.mjs'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8')
 
@@ -56,21 +65,25 @@ describe('the table of checks', () => {
   })
 })
 
-describe('the gate', () => {
-  const gate = (...args: string[]) =>
-    spawnSync('bash', [join(ROOT, '.ci/run'), ...args], { encoding: 'utf8' })
-
-  it("prints the commit's share, and how to repeat it", () => {
-    const { stdout } = gate('--list')
-    const [, share] = /^to repeat: bash \.ci\/run --share (\d+)$/m.exec(stdout)!
-    assert.equal(gate('--list', '--share', share!).stdout, stdout)
-    for (const { name } of CHECKS) assert.match(stdout, new RegExp(` ${name}(,|$)`, 'm'))
+describe('an alias', () => {
+  it('names a check, and hides none', () => {
+    for (const [alias, name] of ALIASES) {
+      assert.equal(findCheck(alias)?.name, name)
+      assert.ok(!CHECKS.some((check) => check.name === alias), alias)
+    }
   })
 
-  it('refuses a share that does not exist', () => {
-    const { status, stderr } = gate('--share', '99')
-    assert.equal(status, 2)
-    assert.match(stderr, /^--share must be a number from 1 to \d/)
+  it('works in the options of a full run, and in the report that it resumes', () => {
+    const dir = temporaryDirectory()
+    const result = { ...outcomeOf([], false), seconds: 1, commit: '', nodeVersion: '', isSkipAllowed: false }
+    const command = 'npm run --silent campaign -- work --seed 7'
+    const entries = [{ name: 'work', node: nodeVersions().image, command, result }]
+    writeReport(dir, { startedAt: 'today', seed: 7, entries })
+    const names = ['--only', 'lists', '--skip', 'lists', '--allow-skips', 'accounts']
+    const args = [join(ROOT, 'scripts/checks/all.mjs'), '--resume', '--dir', dir, ...names]
+    const { status, stdout } = spawnSync(process.execPath, args, { encoding: 'utf8' })
+    assert.match(stdout, /^failed: transaction-cost on Node/m)
+    assert.equal(status, 1)
   })
 })
 

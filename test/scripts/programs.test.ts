@@ -20,6 +20,16 @@ describe('npm run bench and npm run campaign', () => {
     })
   })
 
+  it('accept an alias, and say how to run a check that is not a campaign', () => {
+    assert.deepEqual(findProgram('campaign', ['work']), {
+      file: 'campaigns/transaction-cost/main.ts',
+      args: [],
+    })
+    const found = findProgram('campaign', ['lists'])
+    assert.ok(found && 'help' in found)
+    assert.match(found.help, /npm run check -- --only maelstrom-transactions$/)
+  })
+
   it('run the load generator if no benchmark is named', () => {
     for (const args of [[], ['--ops', 'put'], ['-p', '30']])
       assert.deepEqual(findProgram('bench', args), { file: 'bench/main.ts', args })

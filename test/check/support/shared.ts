@@ -11,7 +11,7 @@ const DIR = join(SHARED, 'data', 'linearizability')
 /** Why the tests on recorded histories cannot run, or false. */
 export const absent: string | false = existsSync(DIR)
   ? false
-  : `there are no recorded histories in ${DIR}: set BALSA_SHARED to the folder that has data/linearizability`
+  : `there are no recorded histories in ${DIR}: CONTRIBUTING.md says how to get them`
 
 /** The names of the histories in a directory. */
 export function recorded(dir: string, suffix: string): string[] {

@@ -8,7 +8,7 @@ export interface RecordedCase {
   readonly output: string
 }
 
-/** Third-party test cases (etcd's testdata). The README next to the data describes their format. */
+/** Third-party test cases (etcd's testdata). Each is an input, a line of `----`, and the expected output. */
 export interface RecordedCases {
   /** The reason to skip them, or false if they are available. */
   readonly skip: string | false
@@ -20,7 +20,10 @@ export interface RecordedCases {
 export function recordedCases(name: string): RecordedCases {
   const folder = join(SHARED, 'data', name)
   if (!existsSync(folder)) {
-    return { skip: `the cases are not here: ${folder} (BALSA_SHARED names their place)`, files: new Map() }
+    return {
+      skip: `the cases are not here: ${folder} (CONTRIBUTING.md says how to get them)`,
+      files: new Map(),
+    }
   }
   const files = readdirSync(folder).sort()
   return { skip: false, files: new Map(files.map((file) => [file, read(join(folder, file))])) }

@@ -7,7 +7,7 @@ const COUNT = 2000
 /** The number of the worst requests to print, by each measure. */
 const SHOWN = 5
 
-const { seed, seeds } = new Command('npm run campaign -- work')
+const { seed, seeds } = new Command('npm run campaign -- transaction-cost')
   .description(
     'Searches for valid transactions that do too much work in one slice, or for their size. It counts work, and does not time it.',
   )

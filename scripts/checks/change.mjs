@@ -1,0 +1,125 @@
+// Finds the files of the current change.
+import { spawnSync } from 'node:child_process'
+import { existsSync, readdirSync } from 'node:fs'
+import { join, relative, sep } from 'node:path'
+
+/**
+ * @typedef {object} Change
+ * @property {string[]} files relative to the root; a renamed file appears under both names
+ * @property {boolean} isKnown false without a base, in which case `files` has only what is not committed
+ * @property {string} description
+ * @property {string} [base] the commit that the files were compared with
+ */
+
+/** The first of these that exists is the default base. */
+const DEFAULT_BASES = ['@{upstream}', 'origin/HEAD', 'main']
+
+/** Stands in for .gitignore in a tree without git. */
+const GENERATED = /^(node_modules|dist|\.git|\.cache|\.balsa|\.build-.*)$/
+
+/**
+ * Throws if `paths` or `base` name something that does not exist. A wrong `ciBase` only leaves the base unknown, because
+ * CI systems name a missing commit after the first push to a branch, or a forced one.
+ *
+ * @param {string} root
+ * @param {{ paths?: readonly string[], base?: string, ciBase?: string }} options the paths are absolute
+ * @returns {Change}
+ */
+export function findChange(root, { paths = [], base, ciBase }) {
+  if (paths.length > 0) {
+    if (base !== undefined) throw new Error('give either paths or --base, not both')
+    return namedChange(root, paths)
+  }
+  const head = commitOf(root, 'HEAD')
+  if (head === undefined) {
+    if (base !== undefined) throw new Error('--base needs a git repository; name the changed paths instead')
+    return unknownChange('git finds no commit here', [])
+  }
+  const named = base ?? (ciBase || undefined)
+  const ref = named ?? DEFAULT_BASES.find((it) => commitOf(root, it) !== undefined)
+  if (ref === undefined) return unknownChange('this branch has no upstream', changedSince(root, head))
+  const mergeBase = git(root, ['merge-base', '--end-of-options', ref, head])?.trim()
+  if (mergeBase === undefined) {
+    const problem = `"${ref}" is not a commit that shares history with HEAD`
+    if (base !== undefined) throw new Error(`--base ${problem}; check the name, or fetch it`)
+    return unknownChange(problem, changedSince(root, head))
+  }
+  const files = changedSince(root, mergeBase)
+  // A fresh clone cannot tell which of its commits are new.
+  if (named === undefined && mergeBase === head && files.length === 0)
+    return unknownChange(`${ref} already has everything in this tree`, [])
+  const description = `${countOf(files)} changed since ${mergeBase.slice(0, 8)}, the merge base with ${ref}`
+  return { files, isKnown: true, description, base: mergeBase }
+}
+
+/**
+ * The files that are tracked, or would be once added.
+ *
+ * @param {string} root
+ */
+export function filesOf(root) {
+  const listed = git(root, ['ls-files', '-z', '--cached', '--others', '--exclude-standard'])
+  return listed === undefined ? walk(root, '') : namesIn(listed)
+}
+
+/**
+ * @param {string} root
+ * @param {string[]} args
+ * @returns {string | undefined} the output; undefined if git fails or is missing
+ */
+export function git(root, args) {
+  // Otherwise git would answer for a repository that merely contains this tree.
+  if (!existsSync(join(root, '.git'))) return undefined
+  const { status, stdout } = spawnSync('git', args, { cwd: root, encoding: 'utf8', maxBuffer: 2 ** 28 })
+  return status === 0 ? stdout : undefined
+}
+
+/** @type {(root: string, paths: readonly string[]) => Change} */
+function namedChange(root, paths) {
+  const all = filesOf(root)
+  const named = paths.flatMap((path) => {
+    const name = relative(root, path).replaceAll(sep, '/')
+    const found = all.filter((file) => name === '' || file === name || file.startsWith(`${name}/`))
+    if (found.length === 0) throw new Error(`${path} is not a file or directory of this project`)
+    return found
+  })
+  const files = [...new Set(named)].sort()
+  return { files, isKnown: true, description: `${countOf(files)} named` }
+}
+
+/** @type {(reason: string, files: string[]) => Change} */
+function unknownChange(reason, files) {
+  const description = `no known base: ${reason}. Falling back to the share; to name a base, use --base REF`
+  return { files, isKnown: false, description }
+}
+
+/** @type {(root: string, commit: string) => string[]} */
+function changedSince(root, commit) {
+  const tracked = git(root, ['diff', '-z', '--name-only', '--no-renames', commit, '--'])
+  const untracked = git(root, ['ls-files', '-z', '--others', '--exclude-standard'])
+  if (tracked === undefined || untracked === undefined)
+    throw new Error(`git cannot list the changes; to see why, run: git diff ${commit}`)
+  return namesIn(tracked + untracked)
+}
+
+/** @type {(root: string, ref: string) => string | undefined} */
+function commitOf(root, ref) {
+  return git(root, ['rev-parse', '--verify', '--quiet', `${ref}^{commit}`])?.trim()
+}
+
+/** @param {string} output of a git command with -z */
+function namesIn(output) {
+  return [...new Set(output.split('\0').filter(Boolean))].sort()
+}
+
+/** @type {(root: string, prefix: string) => string[]} */
+function walk(root, prefix) {
+  return readdirSync(join(root, prefix), { withFileTypes: true })
+    .filter(({ name }) => !GENERATED.test(name))
+    .flatMap((entry) => (entry.isDirectory() ? walk(root, `${prefix}${entry.name}/`) : prefix + entry.name))
+}
+
+/** @param {readonly string[]} files */
+function countOf({ length }) {
+  return length === 1 ? '1 file' : `${length} files`
+}

@@ -1,0 +1,209 @@
+// The paths that each check covers: those in which a mistake is of the kind that it looks for. Nearly every check
+// executes most of `src`, so listing all that it executes would select everything for every change.
+//
+// `dir/` is everything in a directory, `*` is part of a name, `**/` is any directories, and `!` excludes. Markdown files
+// match only patterns that end in `.md`. The helpers that a test or a campaign imports need not be listed.
+import { SLOW_SUFFIX, SUITES } from '../lib/suites.mjs'
+
+const SLOW_TESTS = `test/**/*${SLOW_SUFFIX}`
+const NO_SUITES = SUITES.map((suite) => `!${suite}`)
+const DEPENDENCIES = ['package.json', 'package-lock.json', '.npmrc']
+const BUILD = [...DEPENDENCIES, 'tsconfig*.json', 'scripts/bootstrap.mjs', 'scripts/lib/', 'src/resources/']
+const IMAGE = ['Dockerfile', '.dockerignore', 'docker/ready.sh']
+
+const CONSENSUS = ['src/raft/', 'src/replica/']
+const STORE = [...CONSENSUS, 'src/kv/', 'src/storage/', 'src/wire/']
+const REQUEST_PATH = ['src/client/', 'src/api/balsa/', 'src/requests/', 'src/transport/']
+const ON_DISK = ['src/storage/', 'src/kv/rows/', 'src/kv/layout.ts', 'src/replica/state/']
+const DURABILITY = [...ON_DISK, 'src/replica/driver.ts', 'src/replica/writes/']
+const HEALTH = ['src/health/', 'src/replica/health/']
+const MEMBERSHIP = ['src/replica/membership/', 'src/replica/peers/', 'src/server/**/*join*']
+const LEASES = ['src/kv/leases.ts', 'src/replica/leases/', 'src/client/lease*', 'src/client/locks.ts']
+const RECOVERY = ['src/backup/', 'src/standby/']
+const RECOVERY_COMMANDS = ['src/cli/backup/', 'src/cli/commands/backup/']
+const SCHEDULING = ['src/scheduler.ts', 'src/fair-queue.ts', 'src/server/memory-ledger.ts']
+const ETCD_API = ['src/api/etcd/', 'protos/etcd/']
+
+const POWER_CUTS = ['campaigns/power-cuts/', ...DURABILITY]
+const DAMAGE = ['campaigns/damage/', ...ON_DISK, ...HEALTH, 'src/replica/loading.ts']
+const MAELSTROM = ['campaigns/maelstrom/', 'src/tools/maelstrom/', 'src/cli/commands/tools/maelstrom.ts']
+const KUBERNETES = ['campaigns/kubernetes/', 'deploy/helm/']
+
+/** @type {Readonly<Record<string, readonly string[]>>} by the name of the check */
+export const PATHS = {
+  test: [
+    ...['src/', 'protos/', 'bench/', 'explore/', 'scripts/', 'deploy/', 'docs/', '**/*.md', ...BUILD],
+    ...['.ci/', '.github/', '.gitattributes', '.gitignore', '.dependency-cruiser.mjs', ...IMAGE],
+    ...['test/', `!${SLOW_TESTS}`, ...NO_SUITES],
+  ],
+  slow: [
+    ...['src/', 'protos/', 'deploy/', 'docs/*.md', 'scripts/test.mjs', ...BUILD],
+    ...[SLOW_TESTS, 'test/recorded/', ...NO_SUITES],
+  ],
+  'released-interfaces': ['test/recorded/releases/', 'src/', 'protos/', 'CHANGELOG.md', ...BUILD],
+  verify: [
+    ...['ts', 'mjs', 'cjs', 'js', 'json', 'md', 'yaml', 'yml', 'css', 'html'].map((type) => `**/*.${type}`),
+    '.prettierignore',
+  ],
+  sim: [
+    ...['campaigns/sim/', ...STORE, ...REQUEST_PATH, ...RECOVERY, ...HEALTH, 'src/*.ts', 'src/api/'],
+    ...['src/server/', 'src/watch/', 'src/telemetry/', 'src/tools/check/'],
+  ],
+  'sim-core': ['campaigns/sim/', ...STORE, ...REQUEST_PATH, 'src/tools/check/'],
+  'sim-self-repair': [
+    'campaigns/sim/',
+    ...CONSENSUS,
+    ...MEMBERSHIP,
+    ...HEALTH,
+    'src/storage/',
+    'src/kv/history/',
+  ],
+  'sim-leases': ['campaigns/sim/', ...LEASES],
+  'sim-recovery': ['campaigns/sim/', ...RECOVERY, 'src/kv/', 'src/storage/recovery/'],
+  'sim-lagging-leader': ['campaigns/sim/', ...RECOVERY, 'src/replica/while-leader.ts'],
+  spec: ['campaigns/spec/', 'spec/', 'src/raft/', 'src/replica/driver.ts', 'src/replica/writes/'],
+  'long-clusters': [
+    ...['test/cluster/long/', ...CONSENSUS, ...REQUEST_PATH, ...RECOVERY, ...HEALTH, 'src/storage/'],
+    ...['src/server/', 'src/cli/', 'src/config/', 'src/rpc/tls/', 'src/telemetry/', 'src/watch/'],
+  ],
+  soak: ['campaigns/soak/', ...STORE, ...REQUEST_PATH, 'src/tools/check/'],
+  'soak-replace-nodes': ['campaigns/soak/', ...MEMBERSHIP, 'src/raft/', 'src/replica/state/'],
+  'soak-rolling-restarts': [
+    'campaigns/soak/',
+    ...REQUEST_PATH,
+    'src/replica/lifecycle/',
+    'src/replica/peers/',
+    'src/server/',
+  ],
+  coordination: [
+    'campaigns/coordination/',
+    ...LEASES,
+    'src/client/',
+    'src/api/balsa/',
+    'src/watch/',
+    'src/tools/chaos/',
+  ],
+  maelstrom: [...MAELSTROM, ...CONSENSUS, 'src/tools/check/'],
+  'maelstrom-transactions': [...MAELSTROM, 'src/kv/transactions.ts'],
+  'power-cuts': POWER_CUTS,
+  'power-cuts-xfs': POWER_CUTS,
+  'disk-faults': ['campaigns/disk-faults/', ...DURABILITY, ...HEALTH, 'src/system-errors.ts'],
+  'disk-space': ['campaigns/disk-space/', ...ON_DISK, ...HEALTH, 'src/kv/history/'],
+  damage: DAMAGE,
+  'damage-large-store': [...DAMAGE, 'src/kv/index/'],
+  overload: [
+    'campaigns/overload/',
+    ...SCHEDULING,
+    'src/api/',
+    'src/requests/',
+    'src/rpc/',
+    'src/watch/',
+    'src/replica/reads/',
+    'src/replica/writes/',
+  ],
+  'overload-rate-limits': ['campaigns/overload/', ...SCHEDULING, 'src/requests/', 'src/api/balsa/'],
+  'overload-large-values': [
+    'campaigns/overload/',
+    ...SCHEDULING,
+    ...HEALTH,
+    'src/api/',
+    'src/requests/',
+    'src/replica/reads/',
+    'src/watch/',
+  ],
+  'transaction-cost': ['campaigns/transaction-cost/', 'src/kv/'],
+  http2: ['campaigns/http2/', 'src/rpc/'],
+  fuzz: [
+    'campaigns/fuzz/',
+    'src/wire/',
+    'src/rpc/',
+    'src/api/etcd/',
+    'src/backup/',
+    'src/cli/backup/',
+    'src/storage/leveldb/',
+    'src/storage/snapshot/',
+    'src/json.ts',
+  ],
+  'fuzz-decoders': ['test/wire/bad-input*', 'src/wire/', 'protos/'],
+  robustness: ['campaigns/robustness/', ...ETCD_API, ...CONSENSUS, 'src/kv/', 'src/watch/'],
+  'compare-etcd': ['campaigns/compare-etcd/', ...ETCD_API, 'src/kv/', 'src/watch/'],
+  'move-etcd': ['campaigns/move-etcd/', ...RECOVERY_COMMANDS, 'src/backup/etcd-snapshot/'],
+  interop: ['campaigns/interop/', 'src/rpc/', 'protos/', 'src/server/reflection.ts'],
+  compat: [
+    'campaigns/compat/',
+    ...ETCD_API,
+    'src/rpc/',
+    'src/backup/archive/',
+    'src/telemetry/',
+    'src/client/keyv.ts',
+    'src/client/monitoring/',
+    'deploy/monitoring/',
+    'docs/deploy.md',
+  ],
+  'etcd-suites': ['campaigns/compat/', ...ETCD_API],
+  browser: [
+    'test/browser/',
+    'src/console/',
+    'src/server/pages.ts',
+    'src/server/cross-origin.ts',
+    'scripts/lib/bundles.mjs',
+    ...HEALTH,
+  ],
+  packages: [
+    'test/packages/',
+    'examples/',
+    ...BUILD,
+    'src/index.ts',
+    'src/client/',
+    'src/testing/',
+    'src/server/index.ts',
+    'src/server/embedded.ts',
+    'LICENSE',
+    'README.md',
+    'docs/client.md',
+  ],
+  site: ['test/site/', 'site/', 'docs/', '**/*.md'],
+  release: [
+    'campaigns/release/',
+    'scripts/release/',
+    ...BUILD,
+    ...IMAGE,
+    'deploy/systemd/',
+    'docs/releases.md',
+  ],
+  docker: [
+    'test/docker/',
+    '.ci/docker',
+    ...IMAGE,
+    ...DEPENDENCIES,
+    'tsconfig.json',
+    'scripts/lib/bundles.mjs',
+    'docker/',
+    'docker-compose.yaml',
+    'deploy/compose/',
+    'src/tools/chaos/',
+    'src/config/',
+  ],
+  kubernetes: [...KUBERNETES, ...IMAGE, ...MEMBERSHIP, 'src/server/health*'],
+  'kubernetes-rollouts': [
+    ...KUBERNETES,
+    'deploy/kubernetes/',
+    'src/replica/lifecycle/',
+    'src/server/health*',
+  ],
+  'kubernetes-restores': [...KUBERNETES, ...RECOVERY_COMMANDS, 'src/storage/recovery/'],
+  'kubernetes-token-rotation': [
+    ...KUBERNETES,
+    'src/requests/issuers/',
+    'src/client/credentials.ts',
+    'src/client/token-renewal.ts',
+  ],
+  mutants: [
+    'campaigns/mutants/',
+    ...STORE,
+    ...RECOVERY,
+    'src/client/dispatch/',
+    'src/requests/',
+    'src/server/',
+  ],
+}

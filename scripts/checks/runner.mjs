@@ -1,0 +1,109 @@
+// Runs the checks of the gate or of `npm run check`, one at a time, within a time limit.
+import { git } from './change.mjs'
+import { nodeVersions, provide, provideNode, ROOT } from './needs.mjs'
+import { countsOf, runStep, skippedOutcome } from './step.mjs'
+import { NAME_WIDTH, secondsOf, timeoutOf } from './table.mjs'
+
+/** @typedef {import('./table.mjs').Check} Check */
+/** @typedef {import('./step.mjs').Outcome} Outcome */
+/** @typedef {{ checks: readonly Check[], text: string }} Plan */
+
+/** Leaves a check that hangs two minutes to stop before the gate has taken 50. */
+export const GATE_SECONDS = 48 * 60
+
+/** The same for every commit, so that a failure is the commit's. The full run takes fresh seeds. */
+const SEED = '1'
+
+/** A check starts only if it has time to take this much longer than expected. */
+const MARGIN = { factor: 1.2, seconds: 120 }
+
+/** Tests replace these. */
+export const MACHINE = {
+  uptime: () => process.uptime(),
+  print: (/** @type {string} */ line) => console.log(line),
+  isCommitted: () => git(ROOT, ['status', '--porcelain']) === '',
+  provide,
+  provideNode,
+  runStep,
+}
+
+/**
+ * The last line that this prints is `N passed, N failed, N skipped`.
+ *
+ * @param {Plan} plan
+ * @param {number} deadline in seconds since this process started
+ * @returns {Promise<number>} the exit code
+ */
+export async function runChecks({ checks, text }, deadline, machine = MACHINE) {
+  const { image } = nodeVersions()
+  const imageEnv = machine.provideNode(image)
+  /** @type {Map<string, Outcome>} */
+  const outcomes = new Map()
+  if (imageEnv === undefined)
+    outcomes.set(
+      'node',
+      skippedOutcome(`Node.js ${image} cannot be installed, so ${process.version} ran all checks`),
+    )
+  for (const check of checks) {
+    // `npm test` runs as a user would run it.
+    const nodeEnv = check.name === 'test' ? process.env : (imageEnv ?? process.env)
+    const expected = Math.round(check.seconds * slowdownOf(checks, outcomes))
+    outcomes.set(check.name, await runCheck(check, { nodeEnv, expected, deadline }, machine))
+  }
+  machine.print(`\n${text}\n`)
+  for (const line of summaryOf(outcomes)) machine.print(line)
+  return [...outcomes.values()].some(({ failed }) => failed > 0) ? 1 : 0
+}
+
+/**
+ * @param {Check} check
+ * @param {{ nodeEnv: NodeJS.ProcessEnv, expected: number, deadline: number }} options times are in seconds
+ * @param {typeof MACHINE} machine
+ * @returns {Promise<Outcome>}
+ */
+async function runCheck(check, { nodeEnv, expected, deadline }, machine) {
+  if (check.needsCommit && !machine.isCommitted())
+    return skippedOutcome(`it needs a clean clone. Commit, and run: npm run check -- --only ${check.name}`)
+  const isRequired = check.gate === 'always'
+  const latestStart = isRequired ? deadline : deadline - MARGIN.factor * expected - MARGIN.seconds
+  const secondsLeft = () => Math.max(0, Math.ceil(deadline - machine.uptime()))
+  if (machine.uptime() < latestStart) {
+    const command = check.command.replace('SEED', SEED)
+    machine.print(`\n==== ${check.name}: ${command}`)
+    const env = machine.provide(check.needs, nodeEnv, latestStart)
+    // Installing can take minutes.
+    if (machine.uptime() < latestStart) {
+      const limitSeconds = Math.min(timeoutOf(check), secondsLeft())
+      return machine.runStep(command, { env, limitSeconds, onLine: machine.print })
+    }
+  }
+  const reason = `it takes about ${expected} s, and might not end in the ${secondsLeft()} s left. Run: npm run check -- --only ${check.name}`
+  if (!isRequired) return skippedOutcome(reason)
+  return { passed: 0, failed: 1, skipped: 0, seconds: 0, failures: [`failed: ${reason}`], skips: [] }
+}
+
+/**
+ * How many times longer than the table says the checks have taken so far; at least 1. One that failed or passed
+ * nothing may have hung or ended early, so it does not count.
+ *
+ * @param {readonly Check[]} checks
+ * @param {ReadonlyMap<string, Outcome>} outcomes
+ */
+function slowdownOf(checks, outcomes) {
+  const complete = new Map([...outcomes].filter(([, { passed, failed }]) => passed > 0 && failed === 0))
+  const typical = secondsOf(checks.filter(({ name }) => complete.has(name)))
+  return typical === 0 ? 1 : Math.max(1, secondsOf([...complete.values()]) / typical)
+}
+
+/** @param {ReadonlyMap<string, Outcome>} outcomes */
+function summaryOf(outcomes) {
+  const all = [...outcomes]
+  return [
+    ...all.map(
+      ([name, outcome]) => `${name.padEnd(NAME_WIDTH)} ${countsOf([outcome])} (${outcome.seconds} s)`,
+    ),
+    ...all.flatMap(([name, { skips }]) => skips.map((line) => `skipped in ${name}: ${line}`)),
+    ...all.flatMap(([name, { failures }]) => failures.map((line) => `${name}: ${line}`)),
+    countsOf([...outcomes.values()]),
+  ]
+}

@@ -1,0 +1,106 @@
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
+import { devNull } from 'node:os'
+import { dirname, join } from 'node:path'
+import { describe, it } from 'node:test'
+import { findChange } from '../../scripts/checks/change.mjs'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
+
+function git(cwd: string, ...args: string[]): void {
+  const env = { PATH: process.env.PATH, GIT_CONFIG_GLOBAL: devNull, GIT_CONFIG_NOSYSTEM: '1' }
+  execFileSync('git', ['-c', 'user.name=Test', '-c', 'user.email=test@example.com', ...args], {
+    cwd,
+    env,
+    stdio: 'pipe',
+  })
+}
+
+function write(root: string, file: string, text = file): void {
+  mkdirSync(dirname(join(root, file)), { recursive: true })
+  writeFileSync(join(root, file), text)
+}
+
+function commit(root: string, ...files: string[]): void {
+  for (const file of files) write(root, file)
+  git(root, 'add', '.')
+  git(root, 'commit', '-m', 'Change')
+}
+
+function freshClone(): { origin: string; root: string } {
+  const [origin, root] = [temporaryDirectory(), temporaryDirectory()]
+  git(origin, 'init', '--initial-branch=main')
+  write(origin, '.gitignore', '*.log')
+  commit(origin, 'edited', 'deleted', 'old', 'dir/a', 'dir/b', 'dir2/c')
+  commit(origin, 'last')
+  git(root, 'clone', origin, '.')
+  return { origin, root }
+}
+
+function changeOf(root: string, options: Parameters<typeof findChange>[1] = {}): [string, string[]] {
+  const { isKnown, files } = findChange(root, options)
+  return [isKnown ? 'known' : 'unknown', files]
+}
+
+describe('the current change', () => {
+  it("has every kind of changed file, but not the upstream's or ignored ones", () => {
+    const { origin, root } = freshClone()
+    commit(origin, 'theirs')
+    git(root, 'fetch')
+    commit(root, 'committed')
+    git(root, 'mv', 'old', 'renamed')
+    rmSync(join(root, 'deleted'))
+    for (const file of ['edited', 'untracked/ß 1', 'ignored.log']) write(root, file, 'new')
+    assert.deepEqual(changeOf(root), [
+      'known',
+      ['committed', 'deleted', 'edited', 'old', 'renamed', 'untracked/ß 1'],
+    ])
+  })
+
+  it('is unknown in a fresh clone, until a base is named or a file is edited', () => {
+    const { root } = freshClone()
+    for (const ciBase of [undefined, '', '0'.repeat(40)])
+      assert.deepEqual(changeOf(root, { ciBase }), ['unknown', []])
+    assert.deepEqual(changeOf(root, { ciBase: 'HEAD~' }), ['known', ['last']])
+    assert.deepEqual(changeOf(root, { ciBase: 'HEAD~', base: 'HEAD' }), ['known', []])
+    write(root, 'edited', 'new')
+    assert.deepEqual(changeOf(root), ['known', ['edited']])
+  })
+
+  it('starts at the main branch if there is no upstream, and otherwise has only what is not committed', () => {
+    const { origin, root } = freshClone()
+    for (const dir of [root, origin]) {
+      git(dir, 'switch', '--create', 'topic')
+      commit(dir, 'committed')
+      write(dir, 'untracked')
+      assert.deepEqual(changeOf(dir), ['known', ['committed', 'untracked']])
+      git(dir, 'branch', '--delete', 'main')
+    }
+    assert.deepEqual(changeOf(root), ['known', ['committed', 'untracked']])
+    assert.deepEqual(changeOf(origin), ['unknown', ['untracked']])
+  })
+
+  it('is the named paths, with or without git', () => {
+    const { root } = freshClone()
+    const paths = ['dir', 'dir/a', 'old'].map((path) => join(root, path))
+    assert.deepEqual(changeOf(root, { paths }), ['known', ['dir/a', 'dir/b', 'old']])
+    rmSync(join(root, '.git'), { recursive: true })
+    write(root, 'dir/node_modules/installed')
+    assert.deepEqual(changeOf(root, { paths }), ['known', ['dir/a', 'dir/b', 'old']])
+  })
+
+  it('is unknown in a tree without git, even inside another repository', () => {
+    const tree = join(freshClone().root, 'dir')
+    assert.deepEqual(changeOf(tree, { ciBase: 'HEAD~' }), ['unknown', []])
+    assert.throws(() => changeOf(tree, { base: 'HEAD' }), /needs a git repository/)
+  })
+
+  it('refuses a base or a path that does not exist, and both together', () => {
+    const { root } = freshClone()
+    for (const base of ['mian', '', '--octopus'])
+      assert.throws(() => changeOf(root, { base }), /is not a commit/)
+    for (const path of ['di', '..'])
+      assert.throws(() => changeOf(root, { paths: [join(root, path)] }), /is not a file/)
+    assert.throws(() => changeOf(root, { base: 'HEAD', paths: [root] }), /not both/)
+  })
+})
