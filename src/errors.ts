@@ -55,6 +55,34 @@ export const REASONS = Object.freeze({
 export type ErrorReason = keyof typeof REASONS
 
 /**
+ * The causes of failure that Balsa's own code tells apart, to choose advice or to stop retrying. Unlike a reason, a
+ * diagnosis is not part of the library's interface, and is independent of the code: an untrusted certificate may end a
+ * call immediately or at its deadline. Nodes send these names, so never rename one.
+ */
+export const DIAGNOSES = Object.freeze([
+  'CONNECTION_REFUSED',
+  'TLS_REQUIRED',
+  'TLS_NOT_OFFERED',
+  'SERVER_CERTIFICATE_UNTRUSTED',
+  'SERVER_CERTIFICATE_INVALID',
+  'SERVER_NAME_MISMATCH',
+  'CLIENT_CERTIFICATE_REQUIRED',
+  'CLIENT_CERTIFICATE_INVALID',
+  'REVOCATION_LIST_INVALID',
+  'LOGIN_REQUIRED',
+  'LOGIN_INVALID',
+  'TOKEN_INVALID',
+  'CALLER_UNKNOWN',
+  'CALLER_UNBOUND',
+  'METHOD_UNKNOWN',
+  'JOIN_UNSUPPORTED',
+  'OLDER_RELEASE',
+  'S3_UNAVAILABLE',
+] as const)
+
+export type Diagnosis = (typeof DIAGNOSES)[number]
+
+/**
  * The gRPC status for each code in unary calls, for clients that do not know Balsa's codes. Several codes share a
  * status; the code itself is in the error detail.
  */
@@ -81,6 +109,8 @@ export interface BalsaErrorOptions {
   /** True if the operation may have taken effect even though the call failed. */
   readonly outcomeUnknown?: boolean
   readonly reason?: ErrorReason | undefined
+  /** @internal */
+  readonly diagnosis?: Diagnosis | undefined
 }
 
 /** The symbol that brands the instances of each class below, across all copies of this module. */
@@ -95,12 +125,16 @@ export abstract class BalsaError extends Error {
   readonly outcomeUnknown: boolean
   /** Distinguishes errors with the same code. Undefined if the code is specific enough. */
   readonly reason: ErrorReason | undefined
+  /** @internal Not enumerable, so that it stays out of applications' logs and comparisons. */
+  declare readonly diagnosis?: Diagnosis
 
   constructor(message: string, options: BalsaErrorOptions = {}) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause })
     this.name = new.target.name
     this.outcomeUnknown = options.outcomeUnknown ?? false
     this.reason = options.reason
+    if (options.diagnosis !== undefined)
+      Object.defineProperty(this, 'diagnosis', { value: options.diagnosis })
   }
 
   /**
@@ -115,6 +149,11 @@ export abstract class BalsaError extends Error {
     if (brand === undefined) return super[Symbol.hasInstance](value)
     return typeof value === 'object' && value !== null && brand in value
   }
+}
+
+/** An error that quotes another one's message should also pass on its diagnosis. */
+export function diagnosisOf(error: unknown): Diagnosis | undefined {
+  return error instanceof BalsaError ? error.diagnosis : undefined
 }
 
 /** True if a rate limit refused a request, which may be repeated after a pause. */

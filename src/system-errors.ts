@@ -34,3 +34,8 @@ export function describeSocketError(error: Error): string {
   const place = address === undefined ? hostname : `${address}:${port}`
   return `${reasonOf(error)} (${place === undefined ? code : `${code} ${place}`})`
 }
+
+/** True if nothing serves an address. A TCP proxy with no node behind it accepts a connection, and then resets it. */
+export function isConnectionRefused({ code }: NodeJS.ErrnoException): boolean {
+  return code === 'ECONNREFUSED' || code === 'ECONNRESET' || code === 'EPIPE'
+}

@@ -6,7 +6,7 @@ import type { AccessControl } from '../kv/access/access-control.ts'
 import { MAX_FIRST_REVISION, revisionOfNow } from '../kv/succession.ts'
 import type { LogPosition, NodeId } from '../raft/types.ts'
 import { FIRST_STATE, LOG, LOG_OPTIONS } from '../storage/data-directory.ts'
-import { writeFailure } from '../storage/disk-failure.ts'
+import { fileWriteFailure } from '../storage/disk-failure.ts'
 import type { Disk } from '../storage/disk.ts'
 import { importSnapshot } from './etcd-snapshot/import.ts'
 import type { EtcdSnapshot, ProgressCallback } from './etcd-snapshot/reader.ts'
@@ -279,7 +279,7 @@ async function duplicateState(from: Disk, to: Disk): Promise<void> {
   try {
     await cp(join(from.path, FIRST_STATE), target, { recursive: true })
   } catch (error) {
-    throw writeFailure(error, `${target} cannot be written`)
+    throw fileWriteFailure(error, target)
   }
   await to.syncDatabase(FIRST_STATE)
 }

@@ -1,6 +1,12 @@
 import type { Command } from 'commander'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { BalsaError, OutcomeUnknownError, UnavailableError, InvalidArgumentError } from '../errors.ts'
+import {
+  BalsaError,
+  diagnosisOf,
+  OutcomeUnknownError,
+  UnavailableError,
+  InvalidArgumentError,
+} from '../errors.ts'
 import { accessAdvice } from './output/access-advice.ts'
 import { type CliClient, writeRaw, type Invocation, write } from './context.ts'
 import { escapeField } from './output/escape.ts'
@@ -50,12 +56,12 @@ export async function withClient(
     context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login, name, ...bulk }))
   const finished = new AbortController()
   const noMajority = new AbortController()
-  let problem: string | undefined
+  let problem: UnavailableError | undefined
   const majorityCheck = checkMajority(client, finished.signal).then(async (found) => {
     if (found === undefined || finished.signal.aborted) return
     problem = found
-    if (!options.isTimeoutGiven) noMajority.abort(new UnavailableError(found))
-    else if (!options.json) await write(context.stderr, `balsa: ${found}; still trying\n`)
+    if (!options.isTimeoutGiven) noMajority.abort(found)
+    else if (!options.json) await write(context.stderr, `balsa: ${found.message}; still trying\n`)
   })
   try {
     invocation.exitCode = await action({
@@ -73,10 +79,10 @@ export async function withClient(
 }
 
 /** Replaces an error from one node with the more informative problem found in the status of all nodes. */
-function withClusterProblem(error: unknown, problem: string): unknown {
+function withClusterProblem(error: unknown, { message, diagnosis }: UnavailableError): unknown {
   if (!(error instanceof BalsaError)) return error
-  if (!error.outcomeUnknown) return new UnavailableError(problem, { cause: error })
-  return new OutcomeUnknownError(`${problem}. The write may or may not have been applied`, { cause: error })
+  if (!error.outcomeUnknown) return new UnavailableError(message, { cause: error, diagnosis })
+  return new OutcomeUnknownError(`${message}. The write may or may not have been applied`, { cause: error })
 }
 
 /** Prints the result as one line of JSON with `--json`, otherwise prints the message. */
@@ -128,10 +134,10 @@ const CHECK_TIMEOUT_MS = 1500
  * checks find one.
  *
  * @param signal cancels the checks
- * @returns why a majority is unreachable, or a message that no endpoint is a client address. Undefined if a majority
+ * @returns why a majority is unreachable, or that no endpoint is a client address. Undefined if a majority
  *   is reachable or the checks were canceled
  */
-async function checkMajority(client: CliClient, signal: AbortSignal): Promise<string | undefined> {
+async function checkMajority(client: CliClient, signal: AbortSignal): Promise<UnavailableError | undefined> {
   try {
     await sleep(FIRST_CHECK_MS, undefined, { signal })
     const first = problemOf(await client.status({ timeoutMs: CHECK_TIMEOUT_MS }))
@@ -140,13 +146,13 @@ async function checkMajority(client: CliClient, signal: AbortSignal): Promise<st
     return problemOf(await client.status({ timeoutMs: CHECK_TIMEOUT_MS }))
   } catch (error) {
     // The user did not request the status, so drop that prefix.
-    if (error instanceof InvalidArgumentError) return messageOf(error)
+    if (error instanceof InvalidArgumentError) return unavailable(messageOf(error), error)
     // The check was canceled or failed. The call itself will report any problem.
     return undefined
   }
 }
 
-function problemOf({ nodes }: ClusterStatus): string | undefined {
+function problemOf({ nodes }: ClusterStatus): UnavailableError | undefined {
   const unreachable = nodes.filter(({ reachable }) => !reachable)
   const reachableCount = nodes.length - unreachable.length
   const majority = Math.floor(nodes.length / 2) + 1
@@ -155,11 +161,17 @@ function problemOf({ nodes }: ClusterStatus): string | undefined {
     [id, clientAddress].filter((part) => part !== '').join(' at '),
   )
   // With a single address, the node behind it is unknown until it responds.
-  if (nodes.length === 1 && nodes[0]!.id === '')
-    return nodes[0]!.health.replace(/^unreachable: /, 'no node is reachable: ')
+  const failure = nodes.length === 1 && nodes[0]!.id === '' ? nodes[0]!.failure : undefined
+  if (failure !== undefined) return unavailable(`no node is reachable: ${failure.message}`, failure)
   // A running node that fails TLS is more informative than nodes that are down.
-  const refused = unreachable.find(({ health }) => accessAdvice(health) !== undefined)
-  const cause = refused?.health.replace(/^unreachable:/, ';') ?? ''
-  if (reachableCount === 0) return `no node is reachable: ${names.join(', ')}${cause}`
-  return `${reachableCount} of ${nodes.length} nodes reachable, ${majority} required; unreachable: ${names.join(', ')}${cause}`
+  const refusal = unreachable.find((node) => accessAdvice(node.failure) !== undefined)?.failure
+  const summary =
+    reachableCount === 0
+      ? `no node is reachable: ${names.join(', ')}`
+      : `${reachableCount} of ${nodes.length} nodes reachable, ${majority} required; unreachable: ${names.join(', ')}`
+  return unavailable(refusal === undefined ? summary : `${summary}; ${refusal.message}`, refusal)
+}
+
+function unavailable(message: string, quoted: Error | undefined): UnavailableError {
+  return new UnavailableError(message, { diagnosis: diagnosisOf(quoted) })
 }

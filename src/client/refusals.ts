@@ -11,15 +11,19 @@ export class UnknownMethodError extends InvalidArgumentError {}
  * Returns the error for a call or stream that would fail the same way again, because a proxy refuses it or the
  * endpoint is not a Balsa node. Returns undefined if a retry may succeed.
  */
-export function refusalOf(endpoint: string, { code, details }: StreamStatus): BalsaError | undefined {
+export function refusalOf(
+  endpoint: string,
+  { code, details, diagnosis }: StreamStatus,
+): BalsaError | undefined {
   switch (code) {
     case status.UNAUTHENTICATED:
-      return new UnauthenticatedError(`${endpoint}: ${details}`)
+      return new UnauthenticatedError(`${endpoint}: ${details}`, { diagnosis })
     case status.PERMISSION_DENIED:
-      return new PermissionDeniedError(`${endpoint}: ${details}`)
+      return new PermissionDeniedError(`${endpoint}: ${details}`, { diagnosis })
     case status.UNIMPLEMENTED:
       return new UnknownMethodError(
         `${endpoint} is not a Balsa client endpoint, or runs an older release: ${details}`,
+        { diagnosis: 'OLDER_RELEASE' },
       )
     default:
       return undefined

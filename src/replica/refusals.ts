@@ -46,7 +46,7 @@ export function tooBusy(): ErrorDetail {
 /** The entry requires a feature level that not all nodes support. */
 export function upgradeRequired(): ErrorDetail {
   const message = 'this feature requires all nodes to be connected and running a newer release of Balsa'
-  return refusal('UNAVAILABLE', message)
+  return refusal('UNAVAILABLE', message, 'OLDER_RELEASE')
 }
 
 /**

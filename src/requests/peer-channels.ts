@@ -48,7 +48,7 @@ export class PeerChannels {
 
   /**
    * Sends this node's own request to another node, which skips permission checks for it. Rejects with an Error that
-   * has gRPC's `code` and `details`.
+   * is also a `CallStatus`.
    */
   async invoke<Request, Response>(
     method: UnaryMethod<Request, Response>,
@@ -91,8 +91,12 @@ export class PeerChannels {
  * arrive.
  */
 export function unreachableError(cause: StreamStatus, leader: NodeId): ErrorDetail {
-  if (cause.code === status.UNIMPLEMENTED && /^(Unknown|There is no) method /.test(cause.details))
-    return refusal('UNAVAILABLE', `the leader, ${leader}, runs an older release: ${cause.details}`)
+  if (cause.diagnosis === 'METHOD_UNKNOWN')
+    return refusal(
+      'UNAVAILABLE',
+      `the leader, ${leader}, runs an older release: ${cause.details}`,
+      'OLDER_RELEASE',
+    )
   const timedOut = cause.code === status.DEADLINE_EXCEEDED
   return {
     code: timedOut ? 'TIMEOUT' : 'UNAVAILABLE',

@@ -7,7 +7,8 @@ import type { Headers } from './http2/headers.ts'
 import type { Field } from './http2/hpack.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
 import { MessageReader, MessageWriter, type MessageReceiver } from './message-framing.ts'
-import { status } from './status.ts'
+import { status, statusName } from './status.ts'
+import { DIAGNOSIS_TRAILER, receivedDiagnosis } from '../wire/error-detail.ts'
 
 export interface CallOptions {
   /** Maximum size of a received message, in bytes. Default: no limit. */
@@ -201,7 +202,10 @@ export class DialedStream extends ClientStream {
 function statusOf(headers: Headers): StreamStatus | undefined {
   const code = headers.get('grpc-status')
   if (code === undefined) return undefined
-  return { code: Number(code), details: percentDecode(headers.get('grpc-message') ?? '') }
+  const result = { code: Number(code), details: percentDecode(headers.get('grpc-message') ?? '') }
+  if (result.code === status.OK) return result
+  const diagnosis = receivedDiagnosis(headers.get(DIAGNOSIS_TRAILER), statusName(result.code), result.details)
+  return diagnosis === undefined ? result : { ...result, diagnosis }
 }
 
 function percentDecode(message: string): string {

@@ -9,6 +9,7 @@ import type { StreamStatus } from './message-stream.ts'
 import { status } from './status.ts'
 import { certificateOf } from './tls/certificate.ts'
 import { startTls, type DialTls } from './tls/dialer.ts'
+import { isConnectionRefused } from '../system-errors.ts'
 
 export interface DialOptions {
   /** Maximum size of a received message, in bytes. Default: no limit. */
@@ -30,6 +31,8 @@ export interface DialOptions {
   /** Default: no TLS. */
   readonly tls?: DialTls | undefined
 }
+
+const REFUSED = Object.freeze({ diagnosis: 'CONNECTION_REFUSED' })
 
 /** An outgoing connection. Streams can be opened before it is established. */
 export class DialedConnection implements ConnectionListener, Pingable {
@@ -57,8 +60,14 @@ export class DialedConnection implements ConnectionListener, Pingable {
         this.remoteIp = ip
         this.#connected(socket, host)
       },
-      failed: (details, local) =>
-        this.#fail({ code: status.UNAVAILABLE, details, unprocessed: true, ...(local && { local }) }),
+      failed: (details, local, isRefused) =>
+        this.#fail({
+          code: status.UNAVAILABLE,
+          details,
+          unprocessed: true,
+          ...(local && { local }),
+          ...(isRefused && REFUSED),
+        }),
       moved: () => this.#fail({ code: status.UNAVAILABLE, details: `${host} has a new IP address` }),
     }
     this.#host = (options.hosts ?? new Hosts()).connect(host, port, listener, options.checksIdentity)
@@ -76,7 +85,9 @@ export class DialedConnection implements ConnectionListener, Pingable {
   /** The status for streams that were lost with the connection. */
   get failure(): StreamStatus {
     const details = this.#connection.closeReason ?? 'the connection was lost'
-    return this.#failure ?? { code: status.UNAVAILABLE, details }
+    const error = this.#connection.socketError
+    const isRefused = error !== undefined && isConnectionRefused(error)
+    return this.#failure ?? { code: status.UNAVAILABLE, details, ...(isRefused && REFUSED) }
   }
 
   /**

@@ -13,7 +13,8 @@ export function grpcError(detail: ErrorDetail): CallStatus {
   const message = isLong ? `${detail.message.slice(0, MAX_MESSAGE_LENGTH - 1)}…` : detail.message
   const encoded = Buffer.from(encodeErrorDetail({ ...detail, message })).toString('base64')
   const metadata = { toHttp2Headers: () => ({ [ERROR_TRAILER]: encoded }) }
-  return { code: status[GRPC_STATUS[detail.code]], details: message, metadata }
+  const { code, diagnosis } = detail
+  return { code: status[GRPC_STATUS[code]], details: message, metadata, ...(diagnosis && { diagnosis }) }
 }
 
 /** The status for a call that an unexpected error has ended. Failing a call with it reports the error. */

@@ -2,7 +2,7 @@ import { lookup } from 'node:dns/promises'
 import { connect, isIP, isIPv6, type Socket } from 'node:net'
 import { systemClock, type Clock, type Timer } from '../clock.ts'
 import { AddressHints, type Hint } from './address-hints.ts'
-import { describeSocketError } from '../system-errors.ts'
+import { describeSocketError, isConnectionRefused } from '../system-errors.ts'
 
 /** Delay before the next address is tried in parallel, in milliseconds (RFC 8305, section 5). */
 const ATTEMPT_DELAY_MS = 250
@@ -28,8 +28,9 @@ export interface HostListener {
    *
    * @param details a description of the failure for each address
    * @param local true if this process or machine lacked a resource, so that no connection was attempted
+   * @param isRefused true if any address refused the connection
    */
-  failed(details: string, local: boolean): void
+  failed(details: string, local: boolean, isRefused: boolean): void
   /** The server was found at another address than the connected one, which is therefore dead or someone else's. */
   moved(): void
 }
@@ -216,7 +217,11 @@ class ConnectionRace implements HostConnection {
     else if (this.#complete && this.#sockets.size === 0) {
       this.#isDone = true
       const details = this.#failures.map(describeSocketError).join('; ')
-      this.#listener.failed(details, this.#failures.every(isLocalError))
+      this.#listener.failed(
+        details,
+        this.#failures.every(isLocalError),
+        this.#failures.some(isConnectionRefused),
+      )
     }
   }
 

@@ -1,6 +1,7 @@
 import type { ClientAccount } from './client-accounts.ts'
 import { status } from './status.ts'
 import type { Span, TracedCaller } from './tracer.ts'
+import type { Diagnosis } from '../errors.ts'
 
 /**
  * One end of a bidirectional gRPC stream. Methods never throw, even if the stream is closed, and never deliver events
@@ -60,6 +61,8 @@ export interface StreamStatus {
   readonly unprocessed?: boolean
   /** True if the peer reset the stream instead of sending a status. */
   readonly isReset?: boolean
+  /** @internal */
+  readonly diagnosis?: Diagnosis | undefined
   /** @internal Set by `internalStatus`. It never leaves this process. */
   readonly unexpected?: { readonly error: unknown }
 }

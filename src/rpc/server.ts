@@ -176,7 +176,7 @@ export class Server {
         connections.closed(undetected)
         new ClientConnection(incoming, this.#options, this.#backlog, this.#unary, this.#streams).start(first)
       } else if (pages === undefined) socket.destroy()
-      else if (refusal !== undefined) socket.end(`${FORBIDDEN_RESPONSE}${refusal}\n`)
+      else if (refusal !== undefined) socket.end(`${FORBIDDEN_RESPONSE}${refusal.details}\n`)
       else {
         connections.established(undetected)
         // Connections with a request in progress are left to finish it.
@@ -320,10 +320,9 @@ class ClientConnection implements AcceptedConnection {
         return this.#refuse(stream, { code: status.RESOURCE_EXHAUSTED, details })
       }
     }
-    const details = this.#incoming.refusal
-    if (details !== undefined) {
+    if (this.#incoming.refusal !== undefined) {
       this.drain()
-      return this.#refuse(stream, { code: status.UNAUTHENTICATED, details })
+      return this.#refuse(stream, { code: status.UNAUTHENTICATED, ...this.#incoming.refusal })
     }
     const refusal = this.#options.refusalOf?.(headers, this)
     if (refusal !== undefined) return this.#refuse(stream, refusal)
@@ -356,7 +355,7 @@ class ClientConnection implements AcceptedConnection {
       return respondWithText(stream, headers, 431, 'The request headers are too large.')
     if (refusal !== undefined) {
       this.drain()
-      return respondWithText(stream, headers, 403, refusal)
+      return respondWithText(stream, headers, 403, refusal.details)
     }
     if (pages === undefined) return respondWithText(stream, headers, 415, 'This port speaks gRPC only.')
     if (this.#unary.has(path) || this.#streams.has(path))
@@ -416,7 +415,8 @@ class ClientConnection implements AcceptedConnection {
   ): StreamListener | undefined {
     const handler = this.#streams.get(path)
     if (handler === undefined) {
-      return this.#refuse(stream, { code: status.UNIMPLEMENTED, details: `Unknown method ${path}` })
+      const details = `Unknown method ${path}`
+      return this.#refuse(stream, { code: status.UNIMPLEMENTED, details, diagnosis: 'METHOD_UNKNOWN' })
     }
     const { remoteAddress, remotePort } = this.#incoming.socket
     // A node forwards streams for many clients. One that stops reading must not count against the others.

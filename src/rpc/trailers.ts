@@ -3,6 +3,7 @@ import { ACCEPTED_ENCODINGS } from './decompression.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { StreamStatus } from './message-stream.ts'
 import { status } from './status.ts'
+import { DIAGNOSIS_TRAILER } from '../wire/error-detail.ts'
 
 /** The part of grpc-js's `Metadata` that a response needs. Loading that package would cost every node about 3 MB. */
 export interface Metadata {
@@ -35,19 +36,21 @@ export function responseHeaders(metadata: Metadata): Buffer {
 }
 
 /** Encodes a call's trailers. */
-export function trailers({ code, details, metadata }: CallStatus): Buffer {
-  if (code === status.OK && metadata === undefined) return OK_TRAILERS
-  return encodeHeaders(statusFields(code, details, metadata))
+export function trailers(result: CallStatus): Buffer {
+  if (result.code === status.OK && result.metadata === undefined) return OK_TRAILERS
+  return encodeHeaders(statusFields(result))
 }
 
 /** Encodes the combined headers and trailers of a response that has only a status ("Trailers-Only"). */
-export function trailersOnly({ code, details, metadata }: CallStatus): Buffer {
-  return encodeHeaders([...RESPONSE_FIELDS, ...statusFields(code, details, metadata)])
+export function trailersOnly(result: CallStatus): Buffer {
+  return encodeHeaders([...RESPONSE_FIELDS, ...statusFields(result)])
 }
 
-function statusFields(code: number, details: string, metadata: Metadata | undefined): Field[] {
-  const message: Field[] = details === '' ? [] : [['grpc-message', encodeMessage(details)]]
-  return [['grpc-status', String(code)], ...message, ...(metadata === undefined ? [] : fieldsOf(metadata))]
+function statusFields({ code, details, diagnosis, metadata }: CallStatus): Field[] {
+  const fields: Field[] = [['grpc-status', String(code)]]
+  if (details !== '') fields.push(['grpc-message', encodeMessage(details)])
+  if (diagnosis !== undefined) fields.push([DIAGNOSIS_TRAILER, diagnosis])
+  return metadata === undefined ? fields : [...fields, ...fieldsOf(metadata)]
 }
 
 /** Percent-encodes a status message. Long ones are truncated, because some clients reject headers of 8 KiB or more. */

@@ -120,9 +120,12 @@ export class Standby {
       head = await this.#withinCheckTimeout(this.#checkSource(opened, recopy))
     } catch (error) {
       const message = `cannot follow ${source}: ${describeError(error)}`
-      return error instanceof BalsaError && error.retryable
-        ? refusal('UNAVAILABLE', message)
-        : invalid(message)
+      if (!(error instanceof BalsaError)) return invalid(message)
+      const { diagnosis, retryable } = error
+      return {
+        ...(retryable ? refusal('UNAVAILABLE', message) : invalid(message)),
+        ...(diagnosis && { diagnosis }),
+      }
     } finally {
       await opened?.close()
     }

@@ -21,6 +21,18 @@ export function writeFailure(error: unknown, context: string): StopError {
   return new DiskError(`${context}: ${failure.message}`, { cause: error })
 }
 
+const NAMES_FILE = Symbol('namesFile')
+
+/** Like `writeFailure`, for a file or directory that may have been written under a temporary name. */
+export function fileWriteFailure(error: unknown, path: string): StopError {
+  if (error instanceof StopError) return error
+  return Object.defineProperty(writeFailure(error, `${path} cannot be written`), NAMES_FILE, { value: true })
+}
+
+export function isFileWriteFailure(error: Error): boolean {
+  return NAMES_FILE in error
+}
+
 /**
  * Converts a failed read into DamagedDataError if LevelDB found its files corrupt or missing, and into DiskError
  * otherwise.

@@ -14,7 +14,9 @@ import {
   UnauthenticatedError,
   UnavailableError,
   WrongClusterError,
+  DIAGNOSES,
   REASONS,
+  type Diagnosis,
   type ErrorCode,
   type ErrorReason,
   type LeaderHint,
@@ -32,7 +34,7 @@ import {
   unlessZero,
 } from './codec.ts'
 import { WireError } from './protobuf.ts'
-import { reasonFromMessage } from './legacy-reasons.ts'
+import { diagnosisFromMessage, reasonFromMessage } from './legacy-reasons.ts'
 import { INTERNAL_MESSAGE } from '../error-handler.ts'
 
 /**
@@ -54,11 +56,17 @@ export interface ErrorDetail {
   readonly oldestRevision?: number
   /** For RATE_LIMITED: how long to wait before the next request, in milliseconds. */
   readonly retryAfterMs?: number
+  /** @internal */
+  readonly diagnosis?: Diagnosis
 }
 
 /** The refusal of a request that was not executed. */
-export function refusal(code: Exclude<ErrorCode, 'INVALID_ARGUMENT'>, message: string): ErrorDetail {
-  return { code, message, notExecuted: true, leader: undefined }
+export function refusal(
+  code: Exclude<ErrorCode, 'INVALID_ARGUMENT'>,
+  message: string,
+  diagnosis?: Diagnosis,
+): ErrorDetail {
+  return { code, message, notExecuted: true, leader: undefined, ...(diagnosis && { diagnosis }) }
 }
 
 /** Like `refusal`, with a reason that determines the code. */
@@ -110,6 +118,9 @@ const CODES: readonly ErrorCode[] = Object.freeze([
 /** The trailer of a unary call that holds its error. */
 export const ERROR_TRAILER = 'balsa-error-bin'
 
+/** The trailer that holds a diagnosis. A call that is refused before it reaches a method has no `ERROR_TRAILER`. */
+export const DIAGNOSIS_TRAILER = 'balsa-diagnosis'
+
 export const leaderHint: MessageType<LeaderHint> = message<LeaderHint>({
   id: [1, string],
   clientAddress: [2, string],
@@ -125,6 +136,7 @@ interface EncodedDetail {
   readonly oldestRevision: number | undefined
   readonly reason: string | undefined
   readonly retryAfterMs: number | undefined
+  readonly diagnosis: string | undefined
 }
 
 /**
@@ -141,8 +153,19 @@ export const errorDetail: MessageType<ErrorDetail> = converted(
     oldestRevision: [6, unlessZero(uint)],
     reason: [7, unlessZero(string)],
     retryAfterMs: [8, unlessZero(uint32)],
+    diagnosis: [9, unlessZero(string)],
   }),
-  ({ code, message, notExecuted, leader, lasting, oldestRevision, reason, retryAfterMs }: ErrorDetail) => ({
+  ({
+    code,
+    message,
+    notExecuted,
+    leader,
+    lasting,
+    oldestRevision,
+    reason,
+    retryAfterMs,
+    diagnosis,
+  }: ErrorDetail) => ({
     code: CODES.indexOf(code) + 1,
     message,
     notExecuted,
@@ -151,6 +174,7 @@ export const errorDetail: MessageType<ErrorDetail> = converted(
     oldestRevision,
     reason,
     retryAfterMs,
+    diagnosis,
   }),
   detailOf,
 )
@@ -169,6 +193,7 @@ function detailOf(encoded: EncodedDetail): ErrorDetail {
       : isReason(sentReason)
         ? sentReason
         : undefined
+  const diagnosis = receivedDiagnosis(encoded.diagnosis, code, message)
   return {
     code,
     message,
@@ -178,7 +203,21 @@ function detailOf(encoded: EncodedDetail): ErrorDetail {
     ...(oldestRevision !== undefined && { oldestRevision }),
     ...(reason !== undefined && { reason }),
     ...(retryAfterMs !== undefined && { retryAfterMs }),
+    ...(diagnosis !== undefined && { diagnosis }),
   }
+}
+
+/**
+ * The diagnosis of an error from another process. An unknown name, from a newer release, is ignored.
+ *
+ * @param code the error code, or the name of the gRPC status
+ */
+export function receivedDiagnosis(
+  sent: string | undefined,
+  code: string,
+  message: string,
+): Diagnosis | undefined {
+  return sent === undefined ? diagnosisFromMessage(code, message) : DIAGNOSES.find((known) => known === sent)
 }
 
 function isReason(name: string): name is ErrorReason {
@@ -210,8 +249,8 @@ export function errorIn(
 }
 
 /** Converts an error into a refusal of the request. */
-export function detailFrom({ code, message, reason }: BalsaError): ErrorDetail {
-  const detail = { code, message, notExecuted: true, leader: undefined }
+export function detailFrom({ code, message, reason, diagnosis }: BalsaError): ErrorDetail {
+  const detail = { code, message, notExecuted: true, leader: undefined, ...(diagnosis && { diagnosis }) }
   return reason === undefined ? detail : { ...detail, reason }
 }
 
@@ -220,8 +259,8 @@ export function detailFrom({ code, message, reason }: BalsaError): ErrorDetail {
  * unless the detail says that it was not executed. The outcome of a read is never unknown.
  */
 export function toError(detail: ErrorDetail, { write }: { write: boolean }): BalsaError {
-  const { message, leader, reason } = detail
-  const options = { outcomeUnknown: write && !detail.notExecuted, reason }
+  const { message, leader, reason, diagnosis } = detail
+  const options = { outcomeUnknown: write && !detail.notExecuted, reason, diagnosis }
   switch (detail.code) {
     case 'UNAVAILABLE':
       return new UnavailableError(message, options)

@@ -1,13 +1,13 @@
-import type { ErrorCode, ErrorReason } from '../errors.ts'
+// The only file that reads Balsa's own messages, for older nodes that send nothing else.
+import type { Diagnosis, ErrorCode, ErrorReason } from '../errors.ts'
 
 /**
- * Maps the messages of 6a6adbf, the first release, to reasons, which it does not send. This is the only place where
- * the text of a message affects anything but advice, and only for that release: newer nodes always send a reason
- * where one of these could match.
+ * Maps the messages of 6a6adbf, the first release, to reasons, which it does not send. Newer nodes always send a
+ * reason where one of these could match.
  *
  * During a rolling upgrade, followers running 6a6adbf match the same phrases in a newer leader's messages to respond
  * to etcd clients. These phrases must therefore stay in the messages as long as upgrading from that release is
- * supported. All other wording may change.
+ * supported.
  */
 const LEGACY_PATTERNS: Readonly<
   Partial<Record<ErrorCode, readonly (readonly [pattern: RegExp, reason: ErrorReason])[]>>
@@ -51,4 +51,37 @@ const LEGACY_HEALTH = Object.freeze([
 /** Infers the condition of a node that is not serving from its `health`. Nodes before 0.3.0 list no conditions. */
 export function conditionFromHealth(health: string): (typeof LEGACY_HEALTH)[number][1] | 'alarm' {
   return LEGACY_HEALTH.find(([prefix]) => health.startsWith(prefix))?.[1] ?? 'alarm'
+}
+
+/**
+ * The messages of releases up to 0.3.0, which send no diagnosis, by error code or gRPC status. The first match wins.
+ * The command lines of those releases choose their advice by the same phrases, so current messages keep them.
+ */
+const LEGACY_DIAGNOSES: Readonly<
+  Partial<Record<string, readonly (readonly [pattern: RegExp, diagnosis: Diagnosis])[]>>
+> = Object.freeze({
+  UNAUTHENTICATED: [
+    [/^this port has TLS/, 'TLS_REQUIRED'],
+    [/^this port (?:requires a client|asks for a) certificate/, 'CLIENT_CERTIFICATE_REQUIRED'],
+    [/^the client certificate was rejected: the revocation list/, 'REVOCATION_LIST_INVALID'],
+    [/^the certificate that was shown is refused: the list/, 'REVOCATION_LIST_INVALID'],
+    [/^the client certificate was rejected/, 'CLIENT_CERTIFICATE_INVALID'],
+    [/^the certificate that was shown is refused/, 'CLIENT_CERTIFICATE_INVALID'],
+    [/^(?:authentication required|this cluster asks who you are)/, 'LOGIN_REQUIRED'],
+    [/^(?:invalid user name or password|the user or the password is wrong)/, 'LOGIN_INVALID'],
+    [/^the token (?:is invalid|is wrong|has expired)/, 'TOKEN_INVALID'],
+    [/^there is no user/, 'CALLER_UNKNOWN'],
+  ],
+  PERMISSION_DENIED: [[/^permission denied: no binding gives/, 'CALLER_UNBOUND']],
+  INVALID_ARGUMENT: [[/^"join" is not a change of members/, 'JOIN_UNSUPPORTED']],
+  UNIMPLEMENTED: [[/^(?:Unknown|There is no) method /, 'METHOD_UNKNOWN']],
+  UNAVAILABLE: [
+    [/runs? an older release|running a newer release/, 'OLDER_RELEASE'],
+    [/\b(?:S3|token service) at http|S3 credentials/, 'S3_UNAVAILABLE'],
+  ],
+})
+
+/** Infers the diagnosis for an error that was sent without one. */
+export function diagnosisFromMessage(code: string, message: string): Diagnosis | undefined {
+  return LEGACY_DIAGNOSES[code]?.find(([pattern]) => pattern.test(message))?.[1]
 }

@@ -47,7 +47,9 @@ describe('a dialed stream', () => {
     stream.send(Buffer.from('lost'))
     await ear.until(() => ear.ends.length > 0)
     const details = `connection refused (ECONNREFUSED ${address})`
-    assert.deepEqual(ear.ends, [{ code: status.UNAVAILABLE, details, unprocessed: true }])
+    assert.deepEqual(ear.ends, [
+      { code: status.UNAVAILABLE, details, unprocessed: true, diagnosis: 'CONNECTION_REFUSED' },
+    ])
   })
 
   it('detects a service that is not gRPC', async () => {

@@ -5,7 +5,7 @@ import type { NodeId } from '../../raft/types.ts'
 import type { Members } from '../../replica/membership/members.ts'
 import type { Replica } from '../../replica/replica.ts'
 import type { ClientAccounts } from '../../rpc/client-accounts.ts'
-import type { Caller } from '../../rpc/message-stream.ts'
+import type { Caller, StreamStatus } from '../../rpc/message-stream.ts'
 import {
   clientsMethod,
   clientsReport,
@@ -85,7 +85,10 @@ export class ClusterClients implements ClientDirectory {
       channels.invoke(clientsMethod, { limit, user }, node, PEER_TIMEOUT_MS).then(
         // The other node's permissions may be out of date.
         (report) => (user === undefined ? report : restrictReport(report, user, replica.accessControl)),
-        (error: unknown) => ({ ...mergeReports([], 0), missingNodes: [{ node, reason: reasonOf(error) }] }),
+        (error: StreamStatus) => ({
+          ...mergeReports([], 0),
+          missingNodes: [{ node, reason: reasonOf(error) }],
+        }),
       ),
     )
     return mergeReports([this.#localReport({ limit, user }), ...(await Promise.all(remote))], limit)
@@ -96,10 +99,12 @@ export class ClusterClients implements ClientDirectory {
     throwIf(replica.servingGuard.refusal ?? operatorRefusal(replica, caller, user))
     const node = id.slice(0, id.lastIndexOf('-'))
     const { killed } = members.others.has(node)
-      ? await channels.invoke(killClientMethod, { id }, node, PEER_TIMEOUT_MS).catch((error: unknown) => {
-          const message = `cannot kill the client on ${node}: ${reasonOf(error)}`
-          throw toError(refusal('UNAVAILABLE', message), { write: false })
-        })
+      ? await channels
+          .invoke(killClientMethod, { id }, node, PEER_TIMEOUT_MS)
+          .catch((error: StreamStatus) => {
+            const message = `cannot kill the client on ${node}: ${reasonOf(error)}`
+            throw toError(refusal('UNAVAILABLE', message, error.diagnosis), { write: false })
+          })
       : { killed: this.#killLocal(id) }
     if (killed) logger.info({ client: id, user: nameOf(user), address: caller.address }, 'killed a client')
     return killed
@@ -144,9 +149,6 @@ function throwIf(error: ErrorDetail | undefined): void {
   if (error !== undefined) throw toError(error, { write: false })
 }
 
-/** `invoke` reports a missing method as UNAVAILABLE, with a message that differs between releases. */
-function reasonOf(error: unknown): string {
-  return /Unknown method|There is no method|does not implement/.test(String(error))
-    ? 'runs an older release'
-    : 'unreachable'
+function reasonOf({ diagnosis }: StreamStatus): string {
+  return diagnosis === 'OLDER_RELEASE' ? 'runs an older release' : 'unreachable'
 }

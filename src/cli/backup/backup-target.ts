@@ -6,7 +6,7 @@ import { basename, dirname, join } from 'node:path'
 import { PassThrough, type Writable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { AGE } from '../../backup/encryption.ts'
-import { writeFailure } from '../../storage/disk-failure.ts'
+import { fileWriteFailure, writeFailure } from '../../storage/disk-failure.ts'
 import { PRIVATE_FILE_MODE } from '../../storage/private-directory.ts'
 import { syncDirectory } from '../../storage/sync.ts'
 import { resolveLink } from './files.ts'
@@ -139,7 +139,7 @@ class FileTarget implements BackupTarget {
     try {
       await work()
     } catch (error) {
-      throw error instanceof UsageError ? error : writeFailure(error, `${this.#path} cannot be written`)
+      throw error instanceof UsageError ? error : fileWriteFailure(error, this.#path)
     }
   }
 }

@@ -1,10 +1,8 @@
 import type { Clock } from '../../clock.ts'
+import { diagnosisOf } from '../../errors.ts'
 
 /** No shorter than the longest pause between rounds, so that the next call can dial immediately. */
 const OPEN_MS = 500
-
-/** A TCP proxy with no node behind it accepts a connection, and then resets it. */
-const REFUSED = /ECONNREFUSED|ECONNRESET|EPIPE/
 
 /** Lets fail-fast calls fail immediately while every endpoint refuses connections. */
 export class CircuitBreaker {
@@ -32,7 +30,7 @@ export class CircuitBreaker {
 
   /** @param isLast no connection is open, and no other endpoint is left to try */
   failed(endpoint: string, error: Error, isLast: boolean): void {
-    if (REFUSED.test(error.message)) this.#refused.add(endpoint)
+    if (diagnosisOf(error) === 'CONNECTION_REFUSED') this.#refused.add(endpoint)
     else this.#refused.delete(endpoint)
     if (!isLast || !this.#endpoints.every((each) => this.#refused.has(each))) return
     this.#openUntil = this.#clock.now() + OPEN_MS

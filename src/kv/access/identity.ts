@@ -10,24 +10,29 @@ export interface FailedLogin {
   readonly refusal: ErrorDetail
 }
 
-function failedLogin(
-  stored: string,
-  message: string,
-  code: 'UNAUTHENTICATED' | 'RESOURCE_EXHAUSTED' | 'UNAVAILABLE' = 'UNAUTHENTICATED',
-): FailedLogin {
-  return Object.freeze({ stored, refusal: refusal(code, message) })
+function failedLogin(stored: string, detail: ErrorDetail): FailedLogin {
+  return Object.freeze({ stored, refusal: detail })
 }
 
-export const INVALID_LOGIN = failedLogin('', 'invalid user name or password')
+export const INVALID_LOGIN = failedLogin(
+  '',
+  refusal('UNAUTHENTICATED', 'invalid user name or password', 'LOGIN_INVALID'),
+)
 export const INVALID_TOKEN = failedLogin(
   ' wrong token',
-  "the token is invalid, or its user's password has changed: request a new token",
+  refusal(
+    'UNAUTHENTICATED',
+    "the token is invalid, or its user's password has changed: request a new token",
+    'TOKEN_INVALID',
+  ),
 )
-export const EXPIRED_TOKEN = failedLogin(' expired', 'the token has expired: request a new one')
+export const EXPIRED_TOKEN = failedLogin(
+  ' expired',
+  refusal('UNAUTHENTICATED', 'the token has expired: request a new one', 'TOKEN_INVALID'),
+)
 export const THROTTLED_LOGIN = failedLogin(
   ' ',
-  'too many password checks in progress: try again later',
-  'RESOURCE_EXHAUSTED',
+  refusal('RESOURCE_EXHAUSTED', 'too many password checks in progress: try again later'),
 )
 
 const FAILED_LOGINS = [INVALID_LOGIN, INVALID_TOKEN, EXPIRED_TOKEN, THROTTLED_LOGIN]
@@ -39,8 +44,8 @@ const UNDECIDED = ' ?'
 /** @param isUndecided the token could not be checked, so the client should try again */
 export function refusedToken(message: string, isUndecided = false): FailedLogin {
   return isUndecided
-    ? failedLogin(UNDECIDED + message, message, 'UNAVAILABLE')
-    : failedLogin(REFUSED + message, message)
+    ? failedLogin(UNDECIDED + message, refusal('UNAVAILABLE', message))
+    : failedLogin(REFUSED + message, refusal('UNAUTHENTICATED', message))
 }
 
 /** No name contains this. */
@@ -85,11 +90,13 @@ export function unauthenticated(identity: CallerIdentity): ErrorDetail {
   if (stored?.startsWith(REFUSED) || stored?.startsWith(UNDECIDED))
     return refusedToken(stored.slice(REFUSED.length), stored.startsWith(UNDECIDED)).refusal
   if (stored !== undefined && bindingsOf(stored) !== undefined)
-    return refusal('PERMISSION_DENIED', `permission denied: no binding gives ${nameOf(stored)} a role`)
-  return refusal(
-    'UNAUTHENTICATED',
-    stored === undefined
-      ? 'authentication required: provide a user name and password, a token, or a certificate'
-      : `there is no user ${JSON.stringify(stored)}`,
-  )
+    return refusal(
+      'PERMISSION_DENIED',
+      `permission denied: no binding gives ${nameOf(stored)} a role`,
+      'CALLER_UNBOUND',
+    )
+  if (stored !== undefined)
+    return refusal('UNAUTHENTICATED', `there is no user ${JSON.stringify(stored)}`, 'CALLER_UNKNOWN')
+  const message = 'authentication required: provide a user name and password, a token, or a certificate'
+  return refusal('UNAUTHENTICATED', message, 'LOGIN_REQUIRED')
 }

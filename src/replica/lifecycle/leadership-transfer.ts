@@ -164,6 +164,7 @@ export class LeadershipTransfer {
     if (outdated !== undefined)
       throw new UnavailableError(
         `${outdated.id} runs an older release that does not support leadership transfer`,
+        { diagnosis: 'OLDER_RELEASE' },
       )
     const subject = to === undefined ? 'no other node is' : `${to} is not`
     throw new UnavailableError(`${members.self} is the leader, and ${subject} connected to it`)

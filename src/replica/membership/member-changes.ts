@@ -112,8 +112,8 @@ export class MemberChanges {
     const after = nextConfiguration(before, requested)
     if (after instanceof Refusal) return toErrorDetail(after)
     if (!members.isChanging && isSame(before, after)) return undefined
-    const unsupported = this.#unsupportedReason(after)
-    if (unsupported !== undefined) return refusal('UNAVAILABLE', unsupported)
+    const unsupported = this.#checkSupport(after)
+    if (unsupported !== undefined) return unsupported
     if (after.voters.length < minVoters) return invalid(`fewer than ${minVoters} voters would be left`)
     // A self-repairing node must not wait for somebody to repair an unrelated learner.
     const isJoin = changes.every(({ action }) => action === 'join')
@@ -246,11 +246,11 @@ export class MemberChanges {
   }
 
   /**
-   * Returns the reason why the membership cannot be changed yet, if any. Until the feature level allows changes, all
+   * Returns an error if the membership cannot be changed yet. Until the feature level allows changes, all
    * remaining members must be connected and support them. This lets a permanently lost node be removed even though it
    * holds the level back.
    */
-  #unsupportedReason(after: Configuration): string | undefined {
+  #checkSupport(after: Configuration): ErrorDetail | undefined {
     const { levels, peers } = this.#deps
     if (levels.allows(Level.Members)) return undefined
     // A member that came back with a new disk cannot connect until it is replaced, but has reported its level.
@@ -258,12 +258,11 @@ export class MemberChanges {
       (id) => (peers.newIdentityOf(id)?.featureLevel ?? 0) < Level.Members,
     )
     const lacking = levels.lacking(Level.Members).find(({ id }) => remaining.includes(id))
-    return (
-      lacking &&
-      (lacking.connected
-        ? `${lacking.id} runs an older release of Balsa that does not support membership changes`
-        : `${lacking.id} is not connected, and may run a release of Balsa that does not support membership changes`)
-    )
+    if (lacking === undefined) return undefined
+    const release = 'release of Balsa that does not support membership changes'
+    return lacking.connected
+      ? refusal('UNAVAILABLE', `${lacking.id} runs an older ${release}`, 'OLDER_RELEASE')
+      : refusal('UNAVAILABLE', `${lacking.id} is not connected, and may run a ${release}`)
   }
 
   #settle(): void {

@@ -95,6 +95,8 @@ export class Connection implements StreamOwner, FrameHandler {
   #socket: Duplex | undefined
   #stage: Stage = 'greeting'
   #closeReason: string | undefined
+  /** @internal The socket's error, if that is why the connection closed. */
+  socketError: Error | undefined
   /** The number of client preface bytes still expected. */
   #prefaceRemaining: number
   /** The ID of the last stream opened by the peer. */
@@ -145,7 +147,11 @@ export class Connection implements StreamOwner, FrameHandler {
     this.#socket = socket
     const receive = (chunk: Buffer): void => this.receive(chunk)
     socket.on('data', reader?.(socket, receive) ?? receive)
-    socket.on('error', (error: Error) => (this.#closeReason ??= describeSocketError(error)))
+    socket.on('error', (error: Error) => {
+      if (this.#closeReason !== undefined) return
+      this.#closeReason = describeSocketError(error)
+      this.socketError = error
+    })
     socket.on('close', () => this.#end(this.#streams.size >= MANY_STREAMS ? inTurn : undefined))
     this.sendQueue.attach(socket)
   }

@@ -1,7 +1,7 @@
 import { constants } from 'node:crypto'
 import type { Socket } from 'node:net'
 import { createServer, type Server as TlsServer, type TLSSocket } from 'node:tls'
-import { certificateOf, reasonOf, type Certificate } from './certificate.ts'
+import { certificateOf, rejectionOf, type Certificate, type TlsRefusal } from './certificate.ts'
 import type { Credentials } from './credentials.ts'
 
 /**
@@ -13,6 +13,11 @@ const MAX_HANDSHAKES_PER_TURN = 4
 /** The first byte of a TLS connection: the handshake record type (RFC 8446, section 5.1). */
 const HANDSHAKE = 0x16
 
+const PLAINTEXT_REFUSAL: TlsRefusal = Object.freeze({
+  details: 'this port has TLS: use https://host:port',
+  diagnosis: 'TLS_REQUIRED',
+})
+
 /** `optional`: clients may present a certificate. `nodes`: only node certificates are accepted. */
 export type ClientAuthMode = 'none' | 'optional' | 'required' | 'nodes'
 
@@ -22,7 +27,7 @@ export interface AcceptedSocket {
   /** The peer's certificate, if it is valid. */
   readonly certificate?: Certificate | undefined
   /** If set, the reason why all of the peer's requests must be rejected. */
-  readonly refusal?: string | undefined
+  readonly refusal?: TlsRefusal | undefined
 }
 
 /** Performs the server side of the TLS handshake, for sockets accepted by another server. */
@@ -57,7 +62,7 @@ export class TlsAcceptor {
     socket.once('data', (first: Buffer) => {
       socket.pause()
       socket.unshift(first)
-      if (first[0] !== HANDSHAKE) onAccepted({ socket, refusal: 'this port has TLS: use https://host:port' })
+      if (first[0] !== HANDSHAKE) onAccepted({ socket, refusal: PLAINTEXT_REFUSAL })
       else this.#enqueue(() => this.#startHandshake(socket, onAccepted))
     })
   }
@@ -96,18 +101,26 @@ export class TlsAcceptor {
   #refusalOf(
     { authorized, authorizationError }: TLSSocket,
     presented: Certificate | undefined,
-  ): string | undefined {
+  ): TlsRefusal | undefined {
     if (this.#clientAuth === 'none') return undefined
     if (presented === undefined) {
       if (this.#clientAuth === 'optional') return undefined
-      return 'this port requires a client certificate, but none was presented'
+      return {
+        details: 'this port requires a client certificate, but none was presented',
+        diagnosis: 'CLIENT_CERTIFICATE_REQUIRED',
+      }
     }
     if (!authorized) {
       const code = String(authorizationError)
-      return `the client certificate was rejected: ${reasonOf(code) ?? 'it is not valid'} (${code})`
+      const rejection = rejectionOf(code)
+      return {
+        details: `the client certificate was rejected: ${rejection?.text ?? 'it is not valid'} (${code})`,
+        diagnosis:
+          rejection?.fault === 'revocationList' ? 'REVOCATION_LIST_INVALID' : 'CLIENT_CERTIFICATE_INVALID',
+      }
     }
     if (this.#clientAuth !== 'nodes' || presented.isForServers) return undefined
-    return 'this port requires a node certificate, but a client certificate was presented'
+    return { details: 'this port requires a node certificate, but a client certificate was presented' }
   }
 }
 

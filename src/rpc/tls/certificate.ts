@@ -1,5 +1,6 @@
 import { isIP } from 'node:net'
 import { checkServerIdentity, type PeerCertificate, type TLSSocket } from 'node:tls'
+import type { Diagnosis } from '../../errors.ts'
 
 /** Extended key usages: the sides of a connection that a certificate can be valid for (RFC 5280, section 4.2.1.12). */
 export const KEY_USAGES = { server: '1.3.6.1.5.5.7.3.1', client: '1.3.6.1.5.5.7.3.2' } as const
@@ -62,24 +63,45 @@ function dnsNames(list: string): string[] {
     .map((entry) => entry.slice(4))
 }
 
-const UNTRUSTED_AUTHORITY = 'it was issued by an authority that is not trusted'
+/** Why one side of a connection does not accept the other. */
+export interface TlsRefusal {
+  readonly details: string
+  readonly diagnosis?: Diagnosis
+}
 
-/** Explanations for OpenSSL's certificate verification errors. */
-const REASONS: Readonly<Record<string, string>> = {
-  CERT_HAS_EXPIRED: 'it has expired',
-  CERT_NOT_YET_VALID: 'it is not valid yet, or the clock is wrong',
-  DEPTH_ZERO_SELF_SIGNED_CERT: 'it is self-signed and not trusted',
+/** Why a certificate was rejected, and which part has to be fixed. */
+interface Rejection {
+  readonly fault: 'authority' | 'certificate' | 'revocationList'
+  readonly text: string
+}
+
+const UNTRUSTED_AUTHORITY: Rejection = {
+  fault: 'authority',
+  text: 'it was issued by an authority that is not trusted',
+}
+
+/** OpenSSL's certificate verification errors. */
+const REJECTIONS: Readonly<Record<string, Rejection>> = {
+  CERT_HAS_EXPIRED: { fault: 'certificate', text: 'it has expired' },
+  CERT_NOT_YET_VALID: { fault: 'certificate', text: 'it is not valid yet, or the clock is wrong' },
+  DEPTH_ZERO_SELF_SIGNED_CERT: { fault: 'authority', text: 'it is self-signed and not trusted' },
   SELF_SIGNED_CERT_IN_CHAIN: UNTRUSTED_AUTHORITY,
   UNABLE_TO_GET_ISSUER_CERT: UNTRUSTED_AUTHORITY,
   UNABLE_TO_GET_ISSUER_CERT_LOCALLY: UNTRUSTED_AUTHORITY,
   UNABLE_TO_VERIFY_LEAF_SIGNATURE: UNTRUSTED_AUTHORITY,
   CERT_SIGNATURE_FAILURE: UNTRUSTED_AUTHORITY,
-  INVALID_PURPOSE: 'it is not valid for this side of the connection',
-  CERT_REVOKED: 'it was revoked',
-  UNABLE_TO_GET_CRL: 'there is no revocation list for its authority',
-  CRL_HAS_EXPIRED: 'the revocation list has expired',
-  CRL_NOT_YET_VALID: 'the revocation list is not valid yet, or the clock is wrong',
-  CRL_SIGNATURE_FAILURE: 'the revocation list was not signed by its authority',
+  INVALID_PURPOSE: { fault: 'certificate', text: 'it is not valid for this side of the connection' },
+  CERT_REVOKED: { fault: 'certificate', text: 'it was revoked' },
+  UNABLE_TO_GET_CRL: { fault: 'certificate', text: 'there is no revocation list for its authority' },
+  CRL_HAS_EXPIRED: { fault: 'revocationList', text: 'the revocation list has expired' },
+  CRL_NOT_YET_VALID: {
+    fault: 'revocationList',
+    text: 'the revocation list is not valid yet, or the clock is wrong',
+  },
+  CRL_SIGNATURE_FAILURE: {
+    fault: 'revocationList',
+    text: 'the revocation list was not signed by its authority',
+  },
 }
 
 /**
@@ -87,6 +109,6 @@ const REASONS: Readonly<Record<string, string>> = {
  *
  * @param code an OpenSSL error code
  */
-export function reasonOf(code: string | undefined): string | undefined {
-  return code === undefined ? undefined : REASONS[code]
+export function rejectionOf(code: string | undefined): Rejection | undefined {
+  return code === undefined ? undefined : REJECTIONS[code]
 }

@@ -8,7 +8,8 @@ import {
 } from 'node:tls'
 import type { StreamStatus } from '../message-stream.ts'
 import { status } from '../status.ts'
-import { checkSharedIdentity, reasonOf } from './certificate.ts'
+import { checkSharedIdentity, rejectionOf, type TlsRefusal } from './certificate.ts'
+import { isConnectionRefused } from '../../system-errors.ts'
 
 /** TLS for outgoing connections. */
 export interface DialTls {
@@ -64,34 +65,44 @@ export function startTls(socket: Socket, host: string, tls: DialTls, listener: H
 
 function statusOf(error: NodeJS.ErrnoException, name: string): StreamStatus {
   const configError = configErrorOf(error, name)
-  if (configError !== undefined)
-    return { code: status.INVALID_ARGUMENT, details: configError, unprocessed: true }
+  if (configError !== undefined) return { code: status.INVALID_ARGUMENT, ...configError, unprocessed: true }
   if (error.code === 'ERR_SSL_TLSV1_ALERT_NO_APPLICATION_PROTOCOL')
     return { code: status.UNIMPLEMENTED, details: 'the server or proxy does not support HTTP/2: enable it' }
-  const details =
-    error.code === 'ECONNRESET'
-      ? 'the connection was closed during the TLS handshake; perhaps this port has no TLS'
-      : `the TLS handshake failed: ${error.message}`
-  return { code: status.UNAVAILABLE, details, unprocessed: true }
+  const failure = { code: status.UNAVAILABLE, unprocessed: true }
+  if (error.code === 'ECONNRESET')
+    return {
+      ...failure,
+      details: 'the connection was closed during the TLS handshake; perhaps this port has no TLS',
+    }
+  const details = `the TLS handshake failed: ${error.message}`
+  return { ...failure, details, ...(isConnectionRefused(error) && { diagnosis: 'CONNECTION_REFUSED' }) }
 }
 
-function configErrorOf(error: NodeJS.ErrnoException, name: string): string | undefined {
+function configErrorOf(error: NodeJS.ErrnoException, name: string): TlsRefusal | undefined {
   const { code } = error
-  const reason = reasonOf(code)
-  if (reason !== undefined) return `the server certificate was rejected: ${reason} (${code})`
+  const rejection = rejectionOf(code)
+  if (rejection !== undefined) {
+    return {
+      details: `the server certificate was rejected: ${rejection.text} (${code})`,
+      diagnosis:
+        rejection.fault === 'authority' ? 'SERVER_CERTIFICATE_UNTRUSTED' : 'SERVER_CERTIFICATE_INVALID',
+    }
+  }
   if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') {
     const { reason: found, cert } = error as { reason?: string; cert?: PeerCertificate }
-    if (cert !== undefined && checkSharedIdentity(name, cert) === undefined) {
-      return (
-        `the server certificate is not valid for ${name}, because its wildcard has only two labels: ` +
+    const hasShortWildcard = cert !== undefined && checkSharedIdentity(name, cert) === undefined
+    const details = hasShortWildcard
+      ? `the server certificate is not valid for ${name}, because its wildcard has only two labels: ` +
         'use a longer name that the certificate covers or, between nodes, set --peer-tls-shared on'
-      )
-    }
-    return `the server certificate is not valid for ${name}: ${found}`
+      : `the server certificate is not valid for ${name}: ${found}`
+    return { details, diagnosis: 'SERVER_NAME_MISMATCH' }
   }
   // A plaintext response looks like a TLS record with an unknown version.
   if (code === 'ERR_SSL_WRONG_VERSION_NUMBER' || code === 'ERR_SSL_PACKET_LENGTH_TOO_LONG') {
-    return 'this port has no TLS: use host:port instead of https://host:port'
+    return {
+      details: 'this port has no TLS: use host:port instead of https://host:port',
+      diagnosis: 'TLS_NOT_OFFERED',
+    }
   }
   return undefined
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { accessAdvice } from '../../../src/cli/output/access-advice.ts'
+import { UnavailableError } from '../../../src/errors.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa } from '../support/balsa.ts'
@@ -31,7 +32,12 @@ describe('the hint for a denied connection', () => {
     const at = node.clientAddress
     const stranger = ['--tls-cert', join(other, 'client-ann.crt'), '--tls-key', join(other, 'client-ann.key')]
     assert.match(await adviceOf(at, 'get', 'k'), /^Use https:/)
-    assert.match(await adviceOf(`https://${at}`, 'health'), /^Specify the CA.*--tls-ca/)
+    for (const command of ['health', 'status', 'members', 'watch k'])
+      assert.match(
+        await adviceOf(`https://${at}`, ...command.split(' ')),
+        /^Specify the CA.*--tls-ca/,
+        command,
+      )
     assert.match(
       await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa),
       /^Provide a client certificate with --tls-cert/,
@@ -44,7 +50,8 @@ describe('the hint for a denied connection', () => {
     const at = node.clientAddress
     for (const line of ['user add root pw', 'user grant root root', 'auth enable'])
       assert.equal((await balsa('--endpoints', at, '--timeout', '1m', ...line.split(' '))).exitCode, 0)
-    assert.match(await adviceOf(at, 'get', 'k'), /^Set BALSA_USER/)
+    for (const command of ['get k', 'put k v', 'watch k', 'quota ls', 'user', 'backup -'])
+      assert.match(await adviceOf(at, ...command.split(' ')), /^Set BALSA_USER/, command)
     assert.match(await adviceOf(at, 'get', 'k', '--user', 'root:no'), /^Check --user/)
     assert.match(
       await adviceOf(at, 'get', 'k', '--token', 'a.1.b'),
@@ -54,6 +61,6 @@ describe('the hint for a denied connection', () => {
   })
 
   it('is not misled by a key', () => {
-    assert.equal(accessAdvice('get "this port has TLS": no leader is known'), undefined)
+    assert.equal(accessAdvice(new UnavailableError('get "this port has TLS": no leader is known')), undefined)
   })
 })

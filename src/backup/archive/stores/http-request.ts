@@ -1,7 +1,8 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import https, { type RequestOptions } from 'node:https'
-import { AbortedError, InvalidArgumentError, UnavailableError } from '../../../errors.ts'
+import { AbortedError, InvalidArgumentError } from '../../../errors.ts'
 import { loadPackage } from '../../../resources/load-package.ts'
+import { s3Unavailable } from './s3-errors.ts'
 
 /** An import would also load Node's WebSocket client, which takes 6 MB. */
 const http = process.getBuiltinModule('node:http')
@@ -86,7 +87,7 @@ export async function sendRequest(
   } catch (error) {
     if (signal?.aborted) throw new AbortedError('The S3 request was canceled.')
     const { message, code } = (stop.signal.reason ?? error) as NodeJS.ErrnoException
-    throw new UnavailableError(
+    throw s3Unavailable(
       proxy
         ? `${service} at ${url.origin} is unreachable through the proxy ${proxy.origin} (${message || code}). Check the proxy and NO_PROXY.`
         : `${service} at ${url.origin} is unreachable (${message || code}). Check the network and AWS_ENDPOINT_URL.`,

@@ -1,8 +1,8 @@
 import { readFile } from 'node:fs/promises'
 import { timeOfDay, type Clock } from '../../../clock.ts'
-import { AbortedError, PermissionDeniedError, UnavailableError } from '../../../errors.ts'
+import { AbortedError, PermissionDeniedError } from '../../../errors.ts'
 import { sendRequest, type Network } from './http-request.ts'
-import { safeToken } from './s3-errors.ts'
+import { s3Unavailable, safeToken } from './s3-errors.ts'
 import type { Profile, S3Settings } from './s3-settings.ts'
 import { loadPackage } from '../../../resources/load-package.ts'
 
@@ -143,7 +143,7 @@ async function fetchCredentials(
         )
         const { status: statusCode } = response
         if (statusCode >= 500 || statusCode === 429)
-          throw new UnavailableError(`The token service at ${url.origin} returned HTTP ${statusCode}.`)
+          throw s3Unavailable(`The token service at ${url.origin} returned HTTP ${statusCode}.`)
         const fields = response.headers as Record<string, string>
         return { response: new sdk.HttpResponse({ statusCode, headers: fields, body: response.body }) }
       } catch (error) {
@@ -198,20 +198,18 @@ type SdkError = NodeJS.ErrnoException & { readonly statusCode?: number }
 /** Omits the SDK's message, which may quote a token, a response, or the command line and output of a process. */
 function fetchError(source: Source, settings: S3Settings, error: SdkError): Error {
   const status = error.statusCode?.toString() ?? /status: (\d{3})$/.exec(error.message)?.[1]
-  const reason =
-    safeToken(error.code) ??
-    /\bE(?:CONN[A-Z]+|NOENT|ACCES)\b/.exec(error.message)?.[0] ??
-    (status && `HTTP ${status}`) ??
-    (/Provider|^Error$/.test(error.name) ? undefined : safeToken(error.name))
+  const code = safeToken(error.code) ?? /\bE(?:CONN[A-Z]+|NOENT|ACCES)\b/.exec(error.message)?.[0]
+  const name = /Provider|^Error$/.test(error.name) ? undefined : safeToken(error.name)
+  const reason = code ?? (status && `HTTP ${status}`) ?? name
+  const isBusy = /^(5|429)/.test(status ?? '')
   const problem = `Cannot get S3 credentials from the ${source}${reason ? ` (${reason})` : ''}.`
   // Outside EC2, the metadata service is simply unreachable.
-  if (source === 'instance role' && !/^(5|429)/.test(status ?? ''))
-    return noCredentials(settings, ` ${problem}`)
-  if (
-    /Throttl|IDPCommunication|Timeout|ECONN|HTTP (5|429)/.test(reason ?? '') ||
-    /Timeout/.test(error.message)
-  )
-    return new UnavailableError(`${problem} Try again later.`)
+  if (source === 'instance role' && !isBusy) return noCredentials(settings, ` ${problem}`)
+  const isTransient =
+    code === undefined && status !== undefined
+      ? isBusy
+      : /Throttl|IDPCommunication|Timeout|ECONN/.test(code ?? name ?? '')
+  if (isTransient || /Timeout/.test(error.message)) return s3Unavailable(`${problem} Try again later.`)
   const keys = chainOf(settings).flatMap((profile) => Object.keys(profile))
   let advice = `Check it with: aws sts get-caller-identity --profile ${settings.profileName}`
   if (source === 'container') advice = 'Check the AWS_CONTAINER_* variables, and the role of the task or pod.'
@@ -245,8 +243,7 @@ function validated(settings: S3Settings, ...values: (string | undefined)[]): Cre
 function withDeadline<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   return new Promise((resolve, reject) => {
     const cancel = (): void => reject(new AbortedError('The S3 request was canceled.'))
-    const timeOut = (): void =>
-      reject(new UnavailableError('The source of the S3 credentials does not respond.'))
+    const timeOut = (): void => reject(s3Unavailable('The source of the S3 credentials does not respond.'))
     const timer = setTimeout(timeOut, FETCH_TIMEOUT_MS).unref()
     signal?.addEventListener('abort', cancel)
     if (signal?.aborted) cancel()

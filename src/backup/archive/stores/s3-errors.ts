@@ -29,7 +29,7 @@ export function responseError(problem: string, failure: S3Failure, region: strin
   const { status, code, message } = failure
   const invalid = (advice: string): Error => new InvalidArgumentError(`${problem} ${advice}`)
   const denied = (advice: string): Error => new PermissionDeniedError(`${problem} ${advice}`)
-  const transient = (advice: string): Error => new UnavailableError(`${problem} ${advice}`)
+  const transient = (advice: string): Error => s3Unavailable(`${problem} ${advice}`)
 
   if (TRANSIENT.test(code) || status === 408 || status === 429) return transient('Try again later.')
   if (status === 507 || /Quota|StorageFull/i.test(code) || /cap exceeded|quota exceeded/i.test(message))
@@ -67,4 +67,9 @@ export function responseError(problem: string, failure: S3Failure, region: strin
 /** Returns a server's text only if it is a single word, such as an error code. */
 export function safeToken(value: unknown): string | undefined {
   return typeof value === 'string' && /^[\w.:-]{1,64}$/.test(value) ? value : undefined
+}
+
+/** A temporary failure of S3 or of the source of its credentials, for which the cluster is not to blame. */
+export function s3Unavailable(message: string): UnavailableError {
+  return new UnavailableError(message, { diagnosis: 'S3_UNAVAILABLE' })
 }

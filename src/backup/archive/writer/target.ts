@@ -1,6 +1,6 @@
 import { isAbsolute, resolve, sep } from 'node:path'
 import { waitAtMost, timeOfDay } from '../../../clock.ts'
-import { InvalidArgumentError, UnavailableError } from '../../../errors.ts'
+import { diagnosisOf, InvalidArgumentError, UnavailableError } from '../../../errors.ts'
 import type { ArchiveStatus } from '../../../wire/archive.ts'
 import { type ArchiveSettings, newArchiveDirName } from '../../../wire/archive-and-standby.ts'
 import type { ObjectStore } from '../stores/object-store.ts'
@@ -56,6 +56,7 @@ export async function tryTarget(
   const ErrorClass = problem instanceof UnavailableError ? UnavailableError : InvalidArgumentError
   throw new ErrorClass(
     `${author.nodeId} cannot write an archive there, so nothing was changed. ${problem.message}`,
+    { diagnosis: diagnosisOf(problem) },
   )
 }
 

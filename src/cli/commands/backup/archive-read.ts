@@ -100,7 +100,7 @@ async function withArchive(
       return ExitCode.Ok
     }).catch((cause: unknown) => {
       throw cause instanceof UnavailableError
-        ? new UnavailableError(`${cause.message}. ${FROM_ADVICE}`, { cause })
+        ? new UnavailableError(`${cause.message}. ${FROM_ADVICE}`, { cause, diagnosis: cause.diagnosis })
         : cause
     })
   }

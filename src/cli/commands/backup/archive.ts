@@ -129,6 +129,7 @@ async function requireEncryptionLevel({ client, options }: Call): Promise<void> 
   throw new UnavailableError(
     `an encrypted archive requires feature level ${ENCRYPTION_LEVEL}, but the cluster is at level ${level}: ` +
       'a node runs an older release, or has not been reachable since its upgrade. Nothing was changed',
+    { diagnosis: 'OLDER_RELEASE' },
   )
 }
 

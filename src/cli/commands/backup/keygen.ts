@@ -1,7 +1,7 @@
 import { open, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import type { Command } from 'commander'
-import { writeFailure } from '../../../storage/disk-failure.ts'
+import { fileWriteFailure } from '../../../storage/disk-failure.ts'
 import { PRIVATE_FILE_MODE } from '../../../storage/private-directory.ts'
 import { syncDirectory } from '../../../storage/sync.ts'
 import { type Invocation, print, write } from '../../context.ts'
@@ -48,7 +48,7 @@ async function createKeyFile(path: string, text: string): Promise<void> {
     await file.sync()
   } catch (error) {
     await rm(path, { force: true })
-    throw writeFailure(error, `${path} cannot be written`)
+    throw fileWriteFailure(error, path)
   } finally {
     await file.close()
   }

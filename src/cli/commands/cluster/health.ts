@@ -10,7 +10,7 @@ import { globalOptions } from '../../global-options.ts'
 interface NodeHealth {
   readonly endpoint: string
   readonly state: HealthState | 'UNREACHABLE'
-  readonly why?: string
+  readonly failure?: Error
 }
 
 /** `balsa health`: for probes and scripts. Exits with 0 if every node in `--endpoints` is serving, otherwise with 3. */
@@ -25,12 +25,13 @@ export function addHealth(program: Command, invocation: Invocation): void {
     const results = await Promise.all(
       endpoints.map((endpoint) => checkNode(endpoint, service, timeoutMs, tls)),
     )
-    const lines = results.map(({ endpoint, state, why }) =>
+    const nodes = results.map(({ endpoint, state, failure }) => ({ endpoint, state, why: failure?.message }))
+    const lines = nodes.map(({ endpoint, state, why }) =>
       why === undefined ? `${endpoint} ${state}` : `${endpoint} ${state} (${why})`,
     )
-    const text = json ? JSON.stringify({ service, nodes: results }) : lines.join('\n')
+    const text = json ? JSON.stringify({ service, nodes }) : lines.join('\n')
     await write(invocation.context.stdout, `${text}\n`)
-    const advice = results.map(({ why = '' }) => accessAdvice(why)).find(Boolean)
+    const advice = results.map(({ failure }) => accessAdvice(failure)).find(Boolean)
     if (advice !== undefined && !json) await write(invocation.context.stderr, `${advice}\n`)
     const serving = results.every(({ state }) => state === 'SERVING')
     invocation.exitCode = serving ? ExitCode.Ok : ExitCode.Unavailable
@@ -48,6 +49,6 @@ async function checkNode(
   } catch (error) {
     // The local process has run out of a resource, which says nothing about the node's health.
     if (error instanceof ResourceExhaustedError) throw error
-    return { endpoint, state: 'UNREACHABLE', why: (error as Error).message }
+    return { endpoint, state: 'UNREACHABLE', failure: error as Error }
   }
 }

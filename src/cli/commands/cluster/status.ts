@@ -144,7 +144,7 @@ function splitColumns([first, ...others]: readonly Column[], width: number): Col
 /** The remedies, listed once for all nodes with the same problem. The summary covers a missing leader. */
 function remedies(status: ClusterStatus): Set<string> {
   const remedyFor = (node: NodeStatus): string | undefined => {
-    const access = node.reachable ? undefined : accessAdvice(node.health)
+    const access = accessAdvice(node.failure)
     return access ?? (node.id === '' ? ENDPOINTS_ADVICE : remedyOf(conditionOf(node)))
   }
   const others = problemsOf(status).filter(({ kind }) => kind !== 'unreachable')
