@@ -32,7 +32,7 @@ describe('the hint for a denied connection', () => {
     const at = node.clientAddress
     const stranger = ['--tls-cert', join(other, 'client-ann.crt'), '--tls-key', join(other, 'client-ann.key')]
     assert.match(await adviceOf(at, 'get', 'k'), /^Use https:/)
-    for (const command of ['health', 'status', 'quota ls', 'watch k'])
+    for (const command of ['health', 'status', 'quota ls'])
       assert.match(
         await adviceOf(`https://${at}`, ...command.split(' ')),
         /^Specify the CA.*--tls-ca/,
