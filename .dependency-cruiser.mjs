@@ -1,4 +1,4 @@
-// The import rules of `src`, checked by `npm run verify`. docs/architecture.md explains them.
+// The import rules, checked by `npm run verify`. docs/architecture.md explains them.
 import { readFileSync } from 'node:fs'
 
 const CORE = ['kv', 'wire', 'raft']
@@ -61,6 +61,7 @@ export default {
     ...Object.entries(LAYERS).map(([layer, imports]) =>
       allow(`^src/${layer}/`, `^src/(${[layer, ...imports].join('|')})/`),
     ),
+    allow('^(bench|campaigns)/', '.'),
     { from: { pathNot: [RAFT, COMMON] }, to: { path: COMMON } },
     allow('^src/(backup|console|requests|server|standby|telemetry)/', '^src/resources/'),
     // Packages and Node's own modules.
@@ -78,6 +79,21 @@ export default {
   forbidden: [
     { name: 'no-circular', severity: 'error', from: {}, to: { circular: true } },
     {
+      name: 'no-circular-campaigns',
+      comment: 'These directories import each other. Move what they share into one of them.',
+      severity: 'error',
+      scope: 'folder',
+      from: { path: '^campaigns/' },
+      to: { circular: true },
+    },
+    {
+      name: 'no-campaigns-in-bench',
+      comment: 'The campaigns import bench. Move what both need there.',
+      severity: 'error',
+      from: { path: '^bench/' },
+      to: { path: '^campaigns/' },
+    },
+    {
       name: 'no-unreachable',
       comment: 'No entry point imports this file. Delete it, or move it to test.',
       severity: 'error',
@@ -88,7 +104,7 @@ export default {
   options: {
     // Type imports count too.
     tsPreCompilationDeps: true,
-    doNotFollow: { path: 'node_modules' },
+    doNotFollow: { path: ['node_modules', '^(dist|examples|explore|scripts|test)/'] },
     enhancedResolveOptions: {
       exportsFields: ['exports'],
       conditionNames: ['import', 'node', 'types', 'default'],

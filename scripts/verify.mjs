@@ -17,7 +17,13 @@ const VERIFY = [
   ['mutants', [...RUN_TYPESCRIPT, 'campaigns/mutants/compile.ts']],
   [
     'imports',
-    [join(modules, 'dependency-cruiser', 'bin', 'dependency-cruise.mjs'), '--output-type=err-long', 'src'],
+    [
+      join(modules, 'dependency-cruiser', 'bin', 'dependency-cruise.mjs'),
+      '--output-type=err-long',
+      'src',
+      'bench',
+      'campaigns',
+    ],
   ],
 ]
 

@@ -1,11 +1,11 @@
 // Turns the JSON output of the benchmarks into the tables of docs/performance.md. A missing result is an error.
-import type { Summary } from '../../campaigns/overload/verdict.ts'
 import type { Outcome } from '../availability/rounds.ts'
 import { BASELINE, THIS_CHECKOUT } from '../etcd/contestants.ts'
 import type { Ratio } from '../etcd/report.ts'
 import { cellOf, type Scoreboard } from '../etcd/scoreboard.ts'
 import type { KeyMemory } from '../key-memory.ts'
 import type { Row } from '../measure.ts'
+import type { Summary } from '../overload-summary.ts'
 import { mediansOf } from '../rounds.ts'
 import { formatNumber, spreadOf } from '../statistics.ts'
 import type { TlsResult } from '../tls.ts'

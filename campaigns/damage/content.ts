@@ -5,7 +5,8 @@ import { decodeMeta, Prefix } from '../../src/kv/layout.ts'
 import { resolveConfig, type NodeConfig } from '../../src/config/config.ts'
 import { loadReplica, type LoadedReplica } from '../../src/replica/loading.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { changesIn, type StoredChange } from '../sim/stored.ts'
+import type { StoredChange } from '../sim/ledger-types.ts'
+import { changesIn } from '../sim/stored.ts'
 
 const MEMBERS = 'n1=127.0.0.1:8001,n2=127.0.0.1:8002,n3=127.0.0.1:8003'
 

@@ -1,4 +1,4 @@
-import type { Feature } from '../sim/swarm/plan.ts'
+import type { Feature } from '../sim/swarm/features.ts'
 
 /** One change to the source. It still applies after files are moved and names are changed; see `SourceLocator`. */
 export interface Edit {

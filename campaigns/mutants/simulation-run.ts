@@ -1,6 +1,6 @@
 import { defaultsOf, scenarioOf } from '../sim/scenario.ts'
+import type { Feature } from '../sim/swarm/features.ts'
 import type { SeededResult } from './seeds.ts'
-import type { Feature } from '../sim/swarm/plan.ts'
 
 // Runs mutated clusters in their own process. `simulation-run.ts NODES SEEDS HOLDERS [FAULT …]` runs seeds from 1
 // until one violates an invariant, and prints the result as JSON. Pass `swarm`, `recovery` or `self-repair` as NODES to run

@@ -8,7 +8,7 @@ import { type ClusterOptions, LimitedCluster } from './cluster.ts'
 import { type DataSet, load } from './data.ts'
 import type { GoodClientOptions } from './good-client.ts'
 import type { HeavyClientOptions } from './heavy-client.ts'
-import type { Scenario } from './scenarios.ts'
+import type { Scenario } from './scenario.ts'
 import type { MemorySample, Observations, Result } from './verdict.ts'
 
 /** The settings of a run. */

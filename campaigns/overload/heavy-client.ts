@@ -1,7 +1,8 @@
 // A process that runs one scenario on request, and sends back the outcome.
 import { once } from 'node:events'
 import { setPriority } from 'node:os'
-import { SCENARIOS, type Target } from './scenarios.ts'
+import type { Target } from './scenario.ts'
+import { SCENARIOS } from './scenarios.ts'
 
 /** The argument of the process, as JSON. */
 export interface HeavyClientOptions extends Target {

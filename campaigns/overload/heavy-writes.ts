@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { BalsaClient } from '../../src/index.ts'
 import { DATA, firstKeys, keyOf, scaled } from './data.ts'
 import { DiscardingConnection, ETCD } from './etcd-api.ts'
-import type { Scenario, Target } from './scenarios.ts'
+import type { Scenario, Target } from './scenario.ts'
 
 const TIMEOUT_MS = 40_000
 

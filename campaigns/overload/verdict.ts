@@ -1,4 +1,5 @@
 import type { Api } from '../../bench/clusters/cluster.ts'
+import type { Summary } from '../../bench/overload-summary.ts'
 import { percentileOf } from '../../bench/statistics.ts'
 
 /** What a well-behaved client saw. */
@@ -30,18 +31,6 @@ export interface Result {
   readonly holdsLog?: boolean
   /** Why the scenario did not finish. */
   readonly failure?: string | undefined
-}
-
-/** A line of `--json`. */
-export interface Summary {
-  readonly name: string
-  readonly title: string
-  /** The worst of the well-behaved clients. Undefined if the scenario did not finish. */
-  readonly p99Ms?: number | undefined
-  readonly peakMiB: number
-  /** Whether the memory limit was enforced. */
-  readonly cgroup: boolean
-  readonly problems: readonly string[]
 }
 
 const MAX_P99_MS = 100

@@ -16,7 +16,7 @@ import type { Message } from '../../src/raft/messages.ts'
 import type { NodeView } from '../../src/raft/node.ts'
 import type { RecoveredLog } from '../../src/storage/log/log-store.ts'
 import type { ApplyResult } from '../../src/kv/types.ts'
-import type { Change } from './engine/disk.ts'
+import type { Change } from './engine/rows.ts'
 import { EntryTree } from './entry-tree.ts'
 import { Shadow } from './shadow.ts'
 

@@ -22,3 +22,13 @@ export interface LedgerPosition {
   /** The keys and values of fast writes that are acknowledged but have no revision yet. */
   readonly promised: readonly (readonly [key: string, value: string])[]
 }
+
+/** A change as stored in a row on disk. */
+export interface StoredChange {
+  readonly key: string
+  readonly revision: number
+  /** Undefined if the key was deleted. */
+  readonly value: string | undefined
+  readonly createRevision: number
+  readonly version: number
+}

@@ -5,9 +5,8 @@ import { decodeExpiry } from '../../src/wire/expiry.ts'
 import { decodeRecovery } from '../../src/wire/fast-writes.ts'
 import type { Put, Step, Expiry, KeyRecord, Operation } from '../../src/wire/types.ts'
 import { LeasedKeys } from './leased-keys.ts'
-import type { LedgerChange, LedgerPosition, Version } from './ledger-types.ts'
+import type { LedgerChange, LedgerPosition, Version, StoredChange } from './ledger-types.ts'
 import { PromisedWrites } from './promised-writes.ts'
-import type { StoredChange } from './stored.ts'
 import type { ClientResponse, ClientRequest, ObservedEntry } from './workload/operation.ts'
 
 /** Represents the fast writes that a new leader recovered. They share one revision. */

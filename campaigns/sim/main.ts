@@ -78,14 +78,14 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { defaultJobs, runAll } from './jobs.ts'
 import { sequenceDiagram } from './mermaid.ts'
 import type { PlanOptions } from './plan.ts'
-import { LAGGING_SUCCESSOR } from './recovery/target.ts'
+import { LAGGING_SUCCESSOR } from './recovery/target-faults.ts'
 import { lastLine, progressLine, summary } from './report.ts'
 import { defaultsOf, scenarioOf } from './scenario.ts'
 import { shrink } from './shrink.ts'
+import { FEATURES, type Feature } from './swarm/features.ts'
 import { Totals } from './totals.ts'
 import type { TraceLine } from './trace.ts'
 import type { Breach } from './stage.ts'
-import { type Feature, FEATURES } from './swarm/plan.ts'
 
 interface Flags {
   readonly seeds: number

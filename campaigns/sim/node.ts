@@ -27,17 +27,19 @@ import { decodeExpiry } from '../../src/wire/expiry.ts'
 import { configurationIn } from '../../src/wire/configuration.ts'
 import { forwardMethod, exchangeMethod } from '../../src/wire/services.ts'
 import { clientAddress, peerAddress } from './engine/addresses.ts'
+import type { Events } from './engine/events.ts'
 import { Rng } from './engine/rng.ts'
-import { SimulatedDisk, healthyDisk, type Change, type DiskImage } from './engine/disk.ts'
+import { SimulatedDisk, healthyDisk, type DiskImage } from './engine/disk.ts'
 import type { Network } from './engine/network.ts'
 import { Process } from './engine/process.ts'
+import type { Change } from './engine/rows.ts'
 import type { Invariants } from './invariants.ts'
-import { clockRateOf, type Plan } from './plan.ts'
 import { joinerConnector } from './self-repair/connector.ts'
+import { clockRateOf, type Settings } from './settings.ts'
 import type { Shadow } from './shadow.ts'
-import type { Stage } from './stage.ts'
 import type { StoredStates } from './stored.ts'
-import { AMPLE_MEMORY } from './swarm/plan.ts'
+import { AMPLE_MEMORY } from './swarm/features.ts'
+import type { Trace } from './trace.ts'
 import { WatchedMachine, WatchedTransport } from './watched.ts'
 import {
   type AssembledNode,
@@ -64,13 +66,16 @@ const OLD_FEATURES = FEATURES.filter(
 const SLOW_TURN_MS = 8
 
 /** The cluster that a node belongs to, including its checkers. */
-export interface NodeHost extends Pick<Stage, 'broken' | 'events' | 'trace'> {
-  readonly plan: Omit<Plan, 'faults'>
+export interface NodeHost {
+  readonly events: Events
+  readonly trace: Trace
+  readonly plan: Settings
   readonly network: Network
   readonly ids: readonly NodeId[]
   readonly invariants?: Invariants
   readonly stored?: StoredStates
   readonly observer?: { started(id: NodeId, replica: Replica, loaded: LoadedReplica): void } | undefined
+  broken(rule: string, what: string): void
   /** Called whenever any node applies an entry. */
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void
   /** Called for each request that a node's router has completed successfully. */

@@ -1,5 +1,5 @@
+import { FEATURES } from './swarm/features.ts'
 import type { Totals } from './totals.ts'
-import { FEATURES } from './swarm/plan.ts'
 
 /** A one-line progress report. `elapsedMs` is the time since the start. */
 export function progressLine(totals: Totals, elapsedMs: number): string {

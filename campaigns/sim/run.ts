@@ -10,8 +10,8 @@ import { abandonSession, isOverResponseBudget } from './swarm/abandoned-session.
 import { problemOf } from './verdict.ts'
 import type { TraceLine } from './trace.ts'
 import type { Breach } from './stage.ts'
+import type { RecordedOp } from './workload/operation.ts'
 import { type Observer, World } from './world.ts'
-import type { RecordedOp } from './workload/client.ts'
 import { MAX_TTL_MS } from './workload/lease-holder.ts'
 
 /** The result of a run. */
@@ -83,7 +83,7 @@ const MAX_RUN_MS = 240_000
 
 /** Runs a plan to completion or to the first violation. */
 export function run(plan: Plan, write?: (line: TraceLine) => void, observer?: Observer): Promise<RunResult> {
-  return outsidePromises(() => new Run(new World(plan, write, observer)).execute())
+  return outsidePromises(() => new Run(new World(plan, write, observer)).execute(plan.faults))
 }
 
 class Run {
@@ -93,7 +93,7 @@ class Run {
     this.#world = world
   }
 
-  execute(): RunResult {
+  execute(faults: Plan['faults']): RunResult {
     const startedAt = performance.now()
     const world = this.#world
     for (const node of world.nodes) node.start()
@@ -103,7 +103,7 @@ class Run {
     for (const watcher of world.watchers) watcher.start()
     world.swarm?.start()
     runMicrotasks()
-    this.#schedule()
+    this.#schedule(faults)
     this.#until(world.plan.troubleMs)
     this.#heal()
     if (world.plan.selfRepair !== undefined && !this.#expectRepair()) {
@@ -129,10 +129,10 @@ class Run {
     return this.#result(performance.now() - startedAt)
   }
 
-  #schedule(): void {
+  #schedule(faults: Plan['faults']): void {
     const world = this.#world
     for (const [id, at] of world.plan.upgrades) world.events.schedule(at, () => world.node(id).upgrade())
-    world.schedule(world.plan.faults, () => world)
+    world.schedule(faults, () => world)
   }
 
   #until(end: number, done?: () => boolean): boolean {

@@ -1,11 +1,5 @@
-import {
-  DEFAULT_PLAN,
-  DEFAULT_SELF_REPAIR,
-  type Plan,
-  type PlannedFault,
-  planOf,
-  type PlanOptions,
-} from './plan.ts'
+import type { PlannedFault } from './faults/fault.ts'
+import { DEFAULT_PLAN, DEFAULT_SELF_REPAIR, type Plan, planOf, type PlanOptions } from './plan.ts'
 import { DEFAULT_RECOVERY, recoveryPlanOf } from './recovery/plan.ts'
 import { runRecovery } from './recovery/run.ts'
 import { run, type RunResult } from './run.ts'

@@ -1,5 +1,6 @@
 import { fewest } from '../../test/support/fewest.ts'
-import type { PlanOptions, PlannedFault } from './plan.ts'
+import type { PlannedFault } from './faults/fault.ts'
+import type { PlanOptions } from './plan.ts'
 import { scenarioOf } from './scenario.ts'
 import type { Breach } from './stage.ts'
 

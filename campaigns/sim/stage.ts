@@ -1,7 +1,6 @@
 import { Rng } from './engine/rng.ts'
 import { Events } from './engine/events.ts'
-import type { Undo, Fault } from './faults/fault.ts'
-import type { PlannedFault } from './plan.ts'
+import type { Undo, Fault, PlannedFault } from './faults/fault.ts'
 import { Trace, type TraceLine } from './trace.ts'
 
 /** A violated rule, with a description. */

@@ -1,23 +1,13 @@
 import { decodeMeta, keyNumber, Prefix } from '../../src/kv/layout.ts'
 import { RowReader } from '../../src/kv/rows/change.ts'
 import type { NodeId } from '../../src/raft/types.ts'
-import type { Change } from './engine/disk.ts'
-import type { Rows } from './engine/rows.ts'
+import type { Rows, Change } from './engine/rows.ts'
+import type { StoredChange } from './ledger-types.ts'
 import type { Ledger } from './ledger.ts'
 
 const META = String.fromCharCode(Prefix.Meta)
 const ROW = String.fromCharCode(Prefix.Row)
 const AFTER_ROWS = String.fromCharCode(Prefix.Row + 1)
-
-/** A change as stored in a row on disk. */
-export interface StoredChange {
-  readonly key: string
-  readonly revision: number
-  /** Undefined if the key was deleted. */
-  readonly value: string | undefined
-  readonly createRevision: number
-  readonly version: number
-}
 
 /** True if a batch deletes state rows, which only a checkpoint does after cleaning. */
 export function cleans(database: string, changes: readonly Change[]): boolean {

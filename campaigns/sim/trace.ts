@@ -2,10 +2,10 @@ import { crc32 } from 'node:zlib'
 import type { Input, Output } from '../../src/raft/boundary.ts'
 import type { Message } from '../../src/raft/messages.ts'
 import type { NodeId } from '../../src/raft/types.ts'
-import type { Change } from './engine/disk.ts'
 import type { Events } from './engine/events.ts'
-import type { RecordedOp } from './workload/client.ts'
 import { describeRequest, describeMessage, describeOutcome, describeStep } from './describe.ts'
+import type { Change } from './engine/rows.ts'
+import type { RecordedOp } from './workload/operation.ts'
 
 /** A human-readable trace event. */
 export interface TraceLine {

@@ -7,12 +7,12 @@ import {
   type KvOutput,
   type Operation,
 } from '../../src/tools/check/index.ts'
-import type { RecordedOp } from './workload/client.ts'
 import {
   UNTRACKED_PREFIX,
   type ClientResponse,
   type ClientRequest,
   type ObservedEntry,
+  type RecordedOp,
 } from './workload/operation.ts'
 
 /** The checker's step limit. A history that it cannot decide counts as a violation. */

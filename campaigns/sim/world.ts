@@ -6,21 +6,20 @@ import { decodePeerFrame } from '../../src/wire/message.ts'
 import { connectMethod } from '../../src/wire/services.ts'
 import { Rng } from './engine/rng.ts'
 import { Network } from './engine/network.ts'
-import type { FaultTarget } from './faults/fault.ts'
 import { Invariants } from './invariants.ts'
 import { effectsOf, Ledger } from './ledger.ts'
 import type { LedgerPosition } from './ledger-types.ts'
-import { type NodeHost, SimulatedNode } from './node.ts'
-import type { Plan } from './plan.ts'
+import { SimulatedNode } from './node.ts'
+import type { Settings } from './settings.ts'
 import { Swarm } from './swarm/swarm.ts'
 import { Stage } from './stage.ts'
 import type { TraceLine } from './trace.ts'
 import { StoredStates } from './stored.ts'
-import { SimulatedClient, type RecordedOp } from './workload/client.ts'
+import { SimulatedClient } from './workload/client.ts'
 import { LockTaker } from './locks/lock-taker.ts'
 import { WatchedLock } from './locks/watched-lock.ts'
 import { LeaseHolder } from './workload/lease-holder.ts'
-import { UNTRACKED_PREFIX, isFast } from './workload/operation.ts'
+import { UNTRACKED_PREFIX, isFast, type RecordedOp, type ClientRequest } from './workload/operation.ts'
 import { UnaryClient } from './workload/unary-client.ts'
 import { SimulatedWatcher } from './workload/watcher.ts'
 import { ROOT } from '../../src/kv/access/access-control.ts'
@@ -28,6 +27,7 @@ import type { AccessChange } from '../../src/wire/access-control.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 import type { Replica } from '../../src/replica/replica.ts'
 import type { LoadedReplica } from '../../src/replica/loading.ts'
+import type { WorldView } from './world-view.ts'
 
 /** Watches a run from the outside. */
 export interface Observer {
@@ -37,8 +37,8 @@ export interface Observer {
 }
 
 /** A whole cluster with its clients, network, disks and checkers. */
-export class World extends Stage implements FaultTarget, NodeHost {
-  readonly plan: Plan
+export class World extends Stage implements WorldView {
+  readonly plan: Settings
   readonly observer: Observer | undefined
   readonly network: Network
   readonly invariants: Invariants
@@ -74,7 +74,7 @@ export class World extends Stage implements FaultTarget, NodeHost {
   readonly lostDisks = new Set<SimulatedNode>()
   readonly #awaitingWrite: ((key: string) => void)[] = []
 
-  constructor(plan: Plan, write?: (line: TraceLine) => void, observer?: Observer) {
+  constructor(plan: Settings, write?: (line: TraceLine) => void, observer?: Observer) {
     super(write)
     this.observer = observer
     this.plan = plan
@@ -171,6 +171,10 @@ export class World extends Stage implements FaultTarget, NodeHost {
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void {
     this.ledger.applied(entry, result, (key) => machine.get(key))
     this.swarm?.applied(entry, result, machine, hash)
+  }
+
+  sending(request: ClientRequest): void {
+    this.swarm?.quotas?.sending(request)
   }
 
   refused(node: SimulatedNode, error: ErrorDetail): void {

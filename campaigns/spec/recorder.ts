@@ -9,7 +9,7 @@ import { decodeCommand } from '../../src/wire/command.ts'
 import { configurationCodec } from '../../src/wire/configuration.ts'
 import { decodeRecovery, fastKeys, type Holding } from '../../src/wire/fast-writes.ts'
 import type { Command } from '../../src/wire/types.ts'
-import type { RecordedOp } from '../sim/workload/client.ts'
+import type { RecordedOp } from '../sim/workload/operation.ts'
 import type { Observer } from '../sim/world.ts'
 
 export interface Position {

@@ -1,6 +1,7 @@
+import type { DiskBehavior } from '../../campaigns/sim/engine/io.ts'
 import type { DiskWithCopy } from '../../src/storage/recovery/copy.ts'
 import { Rng } from '../../campaigns/sim/engine/rng.ts'
-import { SimulatedDisk, healthyDisk, type DiskBehavior } from '../../campaigns/sim/engine/disk.ts'
+import { SimulatedDisk, healthyDisk } from '../../campaigns/sim/engine/disk.ts'
 import { Events } from '../../campaigns/sim/engine/events.ts'
 import { runMicrotasks } from '../../campaigns/sim/engine/microtasks.ts'
 import { Process } from '../../campaigns/sim/engine/process.ts'

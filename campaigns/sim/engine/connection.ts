@@ -1,8 +1,10 @@
 import type { IncomingListener, IncomingStream, MessageListener } from '../../../src/rpc/message-stream.ts'
 import { status } from '../../../src/rpc/status.ts'
 import { connectMethod, watchMethod } from '../../../src/wire/services.ts'
-import type { Link, Network } from './network.ts'
+import type { Events } from './events.ts'
+import type { Link, NetworkWatcher } from './link.ts'
 import type { Process } from './process.ts'
+import type { Rng } from './rng.ts'
 
 /** Something in transit: a frame, or a notification that the connection is opening or closing. */
 interface Arrival {
@@ -16,11 +18,22 @@ const HELLO = 0x0a
 /** A watcher with more unread bytes than this is slow. It is low enough for a pause or a bad link to trigger it. */
 const SLOW_BYTES = 500
 
+/** What a connection needs from its network. */
+interface Carrier {
+  readonly events: Events
+  readonly rng: Rng
+  readonly watcher: NetworkWatcher
+  link(from: string, to: string): Link
+  isReachable(one: string, other: string): boolean
+  delay(link: Link): number
+  remove(connection: Connection): void
+}
+
 /** A connection between two hosts, from the moment it is dialed. */
 export class Connection {
   readonly near: End
   readonly farHost: string
-  readonly network: Network
+  readonly network: Carrier
   readonly path: string
   readonly #stallTimeoutMs: number
   far: End | undefined
@@ -30,7 +43,7 @@ export class Connection {
   #stalled = false
 
   constructor(
-    network: Network,
+    network: Carrier,
     process: Process,
     host: string,
     farHost: string,

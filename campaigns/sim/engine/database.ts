@@ -6,9 +6,9 @@ import type {
   DatabaseRange,
   DatabaseSnapshot,
 } from '../../../src/storage/disk.ts'
+import type { Io } from './io.ts'
 import type { Rng } from './rng.ts'
-import type { Change, Io } from './disk.ts'
-import { Rows, textOf } from './rows.ts'
+import { Rows, textOf, type Change } from './rows.ts'
 
 /** A LevelDB database on disk: what readers see, and which part of that a power loss can undo. */
 export class DatabaseFiles {

@@ -1,29 +1,10 @@
 import type { Field } from '../../../src/rpc/http2/hpack.ts'
 import type { Dial, IncomingStream } from '../../../src/rpc/message-stream.ts'
+import { Link, type NetworkWatcher } from './link.ts'
 import type { Rng } from './rng.ts'
 import { Connection } from './connection.ts'
 import type { Events } from './events.ts'
 import type { Process } from './process.ts'
-
-/** The state of one direction between two hosts. Faults change it while the simulation runs. */
-export class Link {
-  /** The number of faults blocking the link. As with TCP, frames are buffered and arrive once it is unblocked. */
-  blocked = 0
-  /** Probabilities, applied only to frames whose receiver tolerates reordering. */
-  loss = 0
-  duplication = 0
-  reordering = 0
-  /** Extra latency per frame, in milliseconds: usually slightly more than this, occasionally much more. */
-  slowMs = 0
-  /** Picks Raft frames to lose. */
-  loses: ((frame: Uint8Array) => boolean) | undefined
-}
-
-/** Receives the network's events. */
-export interface NetworkWatcher {
-  delivered(from: string, to: string, frame: Uint8Array, path: string): void
-  lost(from: string, to: string, frame: Uint8Array): void
-}
 
 /** Accepts a stream, which comes with its dialer's headers. */
 export type PortHandler = (stream: IncomingStream, headers: readonly Field[]) => void

@@ -1,3 +1,5 @@
+export type Change = readonly [key: string, value: Uint8Array | undefined]
+
 /** Rows in key order. Keys are bytes decoded as latin1, which preserves byte order. */
 export class Rows {
   readonly #values: Map<string, Uint8Array>

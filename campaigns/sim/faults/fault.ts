@@ -36,3 +36,13 @@ export interface Fault<Target = FaultTarget> {
 
 /** Reverts a fault. Called once. */
 export type Undo = () => void
+
+/** A scheduled fault. */
+export interface PlannedFault<Target> {
+  /** Its index in the full plan. Shrinking a plan preserves these numbers. */
+  readonly number: number
+  readonly fault: Fault<Target>
+  readonly at: number
+  readonly durationMs: number
+  readonly seed: number
+}

@@ -1,5 +1,5 @@
+import type { Link } from '../engine/link.ts'
 import type { Rng } from '../engine/rng.ts'
-import type { Link } from '../engine/network.ts'
 import type { Undo, Fault, FaultTarget } from './fault.ts'
 
 /** Picks the links to degrade: all links between nodes, or those of one node, sometimes including client links. */

@@ -3,10 +3,10 @@ import type { Lock } from '../../../src/client/locks.ts'
 import { BalsaError, type ErrorCode } from '../../../src/errors.ts'
 import { Rng } from '../engine/rng.ts'
 import { Process } from '../engine/process.ts'
-import { clockRateOf } from '../plan.ts'
+import { clockRateOf } from '../settings.ts'
 import { createClient } from '../workload/library.ts'
 import { MAX_TTL_MS } from '../workload/lease-holder.ts'
-import type { World } from '../world.ts'
+import type { WorldView } from '../world-view.ts'
 import type { Grant, WatchedLock } from './watched-lock.ts'
 
 /** The mean time for which a lock is held while faults are active, in milliseconds. */
@@ -33,7 +33,7 @@ const EXPECTED_ERRORS: readonly ErrorCode[] = [
  */
 export class LockTaker {
   readonly name: string
-  readonly #world: World
+  readonly #world: WorldView
   readonly #rng: Rng
   #process: Process
   #client: BalsaClient
@@ -42,7 +42,7 @@ export class LockTaker {
   #isTakingTurns = false
   #stopped = false
 
-  constructor(world: World, name: string) {
+  constructor(world: WorldView, name: string) {
     this.name = name
     this.#world = world
     this.#rng = Rng.of(world.plan.seed, `lock taker ${name}`)

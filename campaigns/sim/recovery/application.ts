@@ -7,8 +7,7 @@ import { clientAddress } from '../engine/addresses.ts'
 import { Rng } from '../engine/rng.ts'
 import { Process } from '../engine/process.ts'
 import { createClient } from '../workload/library.ts'
-import type { Cluster } from './cluster.ts'
-import type { RecoveryWorld } from './world.ts'
+import type { Cluster, ClusterHost } from './cluster.ts'
 
 /** The prefix that a partial standby copies. */
 export const PREFIX = 'a/'
@@ -20,20 +19,24 @@ const ENDPOINTS = ['service1', 'service2', 'service3']
 
 const HOUR_MS = 3_600_000
 
+interface ApplicationHost extends ClusterHost {
+  readonly applications: Application[]
+}
+
 /** A program that uses the real client library and keeps running when its cluster is replaced. */
 export class Application {
   readonly name: string
   /** The cluster that it was started for. */
   readonly home: Cluster
-  readonly #world: RecoveryWorld
+  readonly #world: ApplicationHost
   readonly #process: Process
   readonly #rng: Rng
   readonly #client: BalsaClient
   #hasWritten = false
   #values = 0
 
-  constructor(home: Cluster) {
-    const world = (this.#world = home.world)
+  constructor(world: ApplicationHost, home: Cluster) {
+    this.#world = world
     this.home = home
     this.name = `app${world.clusters.indexOf(home) + 1}`
     this.#process = new Process(this.name, world.events)

@@ -1,27 +1,20 @@
 import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import type { LogEntry, NodeId } from '../../../src/raft/types.ts'
-import type { ArchiveAndStandby } from '../../../src/wire/archive-and-standby.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Events } from '../engine/events.ts'
 import type { Network } from '../engine/network.ts'
 import type { FaultTarget } from '../faults/fault.ts'
 import type { NodeHost, NodeSetup } from '../node.ts'
 import type { Trace } from '../trace.ts'
-import { History, type State, stateOf } from './history.ts'
+import type { ArchiveChecks } from './checks/archives.ts'
+import type { EncryptionChecks } from './checks/encryption.ts'
+import type { LineageChecks } from './checks/lineages.ts'
+import type { StandbyChecks } from './checks/standbys.ts'
+import { History, stateOf } from './history.ts'
 import { RecoveryNode } from './node.ts'
-import type { RecoveryPlan } from './plan.ts'
-import type { RecoveryWorld } from './world.ts'
-
-/** The state of a cluster right after an entry is applied. */
-export interface Step {
-  readonly index: number
-  readonly state: State
-  readonly archiveAndStandby: ArchiveAndStandby
-  readonly compactedRevision: number
-  readonly featureLevel: number
-  /** True once the cluster has an identity. */
-  readonly isIdentified: boolean
-}
+import type { RecoverySettings } from './settings.ts'
+import type { Target } from './target.ts'
+import type { Step, RecoveryView, ClusterView } from './views.ts'
 
 /** How a cluster is installed. */
 export interface ClusterSetup {
@@ -39,13 +32,26 @@ export interface ClusterSetup {
   readonly setup?: NodeSetup
 }
 
+/** The world, with the other clusters and the checks that a cluster notifies. */
+export interface ClusterHost extends RecoveryView {
+  readonly target: Target
+  readonly archives: ArchiveChecks
+  readonly encryption: EncryptionChecks
+  readonly lineages: LineageChecks
+  readonly standbys: StandbyChecks
+  readonly applications: readonly { readonly name: string }[]
+  readonly clusters: Cluster[]
+  readonly running: readonly Cluster[]
+  clusterAt(site: string): Cluster | undefined
+}
+
 /** One cluster, from its creation or restore until its machines are wiped. */
-export class Cluster implements FaultTarget, NodeHost {
-  readonly world: RecoveryWorld
+export class Cluster implements ClusterView, FaultTarget, NodeHost {
+  readonly world: ClusterHost
   readonly events: Events
   readonly trace: Trace
   readonly network: Network
-  readonly plan: RecoveryPlan
+  readonly plan: RecoverySettings
   readonly site: string
   readonly name: string
   /** Unique within the run. */
@@ -54,7 +60,7 @@ export class Cluster implements FaultTarget, NodeHost {
   readonly nodes: readonly RecoveryNode[]
   readonly history = new History()
   /** The clusters whose data it inherited. */
-  readonly parents = new Set<Cluster>()
+  readonly parents = new Set<ClusterView>()
   /** The state after the latest entry that any node has applied. */
   step: Step | undefined
   /** The revision and the time at which it got its identity. */
@@ -65,7 +71,7 @@ export class Cluster implements FaultTarget, NodeHost {
   readonly #hashes = new Map<number, string>()
 
   constructor(
-    world: RecoveryWorld,
+    world: ClusterHost,
     { site, name = site, ids = world.idsAt(site), mayBeOld, onLoad, host, setup }: ClusterSetup,
   ) {
     this.world = world
@@ -102,9 +108,9 @@ export class Cluster implements FaultTarget, NodeHost {
   }
 
   /** True if this is the other cluster or one of its successors. */
-  descendsFrom(other: Cluster): boolean {
+  descendsFrom(other: ClusterView): boolean {
     // A standby may follow a cluster that was restored from its own backup.
-    const ancestors = new Set<Cluster>([this])
+    const ancestors = new Set<ClusterView>([this])
     for (const { parents } of ancestors) for (const parent of parents) ancestors.add(parent)
     return ancestors.has(other)
   }

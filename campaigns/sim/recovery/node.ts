@@ -3,6 +3,7 @@ import type { ArchiveManager } from '../../../src/backup/archive/writer/archive-
 import { journalPage, type JournalStore } from '../../../src/backup/archive/writer/journal-file.ts'
 import { tryTarget } from '../../../src/backup/archive/writer/target.ts'
 import type { BaseAuthor } from '../../../src/backup/archive/writer/base.ts'
+import type { StateMachine } from '../../../src/kv/types.ts'
 import type { Standby } from '../../../src/standby/standby.ts'
 import { Level } from '../../../src/kv/feature-level.ts'
 import { ROOT } from '../../../src/kv/access/access-control.ts'
@@ -12,10 +13,10 @@ import { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
 import { SimulatedNode, type NodeHost, type NodeSetup, type RemovedDisk } from '../node.ts'
 import { SIMULATED_CIPHER } from './cipher.ts'
-import type { Cluster } from './cluster.ts'
 import { openSource } from './source.ts'
-import { NO_COMPRESSION } from './target.ts'
+import { NO_COMPRESSION, type Target } from './target.ts'
 import type { AssembledNode, Environment } from '../../../src/server/assembly.ts'
+import type { RecoveryView } from './views.ts'
 
 /** The components of a running node that operator commands use. */
 export interface Services {
@@ -26,16 +27,24 @@ export interface Services {
   readonly standby: Standby
 }
 
+/** What a node needs from its cluster. */
+interface RecoveryNodeHost extends NodeHost {
+  readonly world: RecoveryView & { readonly target: Target }
+  readonly name: string
+  readonly isRunning: boolean
+  loaded(machine: StateMachine): void
+}
+
 /** A node whose archive and standby use simulated stores and sources. */
 export class RecoveryNode extends SimulatedNode {
-  readonly #cluster: Cluster
+  readonly #cluster: RecoveryNodeHost
   readonly #rng: Rng
   /** The pages of the archive's journal, which are never synced. */
   readonly #pages: Uint8Array[] = []
   #services: Services | undefined
 
   constructor(
-    cluster: Cluster,
+    cluster: RecoveryNodeHost,
     id: NodeId,
     host: NodeHost = cluster,
     // Password hashing runs on other threads, so every caller is treated as root.

@@ -12,18 +12,19 @@ import { Process } from '../engine/process.ts'
 import { Application, PREFIX } from './application.ts'
 import type { KeyChange } from './checks/encryption.ts'
 import { isStopped } from './checks/standbys.ts'
-import { Cluster, type Step } from './cluster.ts'
+import { Cluster } from './cluster.ts'
 import { pastStateOf, stateOf } from './history.ts'
 import type { Services } from './node.ts'
-import { SITES } from './plan.ts'
+import { SITES } from './settings.ts'
 import { LOCATION, NO_COMPRESSION } from './target.ts'
+import type { Step, ClusterView } from './views.ts'
 import type { RecoveryWorld } from './world.ts'
 import { runOnLeader } from './commands.ts'
 
 /** A backup, or a restore point in an archive. */
 interface Origin {
   readonly kind: string
-  readonly cluster: Cluster
+  readonly cluster: ClusterView
   readonly revision: number
   /** The last revision of the archive. */
   readonly reached?: number | undefined
@@ -323,7 +324,7 @@ export class Operator {
       cluster.broken('restores', "root's password was not reset")
   }
 
-  #inherit(cluster: Cluster, parent: Cluster, upTo: number, known = upTo): void {
+  #inherit(cluster: Cluster, parent: ClusterView, upTo: number, known = upTo): void {
     cluster.parents.add(parent)
     cluster.history.inherited = { from: parent.history, upTo }
     this.#world.lineages.recordSuccessor(cluster, known)
@@ -381,7 +382,7 @@ export class Operator {
 
   #start(cluster: Cluster): Cluster {
     this.#world.standbys.started(cluster.start())
-    new Application(cluster)
+    new Application(this.#world, cluster)
     return cluster
   }
 

@@ -1,15 +1,11 @@
 import { KV_LIMITS } from '../../../src/kv/limits.ts'
 import { Rng } from '../engine/rng.ts'
-import type { Fault } from '../faults/fault.ts'
+import type { Fault, PlannedFault } from '../faults/fault.ts'
 import { MACHINE_FAULTS } from '../faults/index.ts'
-import { faultsOf, type Plan, type PlannedFault, planOf, type PlanOptions } from '../plan.ts'
+import { faultsOf, planOf, type PlanOptions } from '../plan.ts'
 import type { Cluster } from './cluster.ts'
-import { LAGGING_SUCCESSOR, TARGET_FAULTS } from './target.ts'
-
-/**
- * The sites where clusters run. A cluster replaces the previous one at its site, with the same members and addresses.
- */
-export const SITES: readonly string[] = Object.freeze(['east', 'west', 'north'])
+import { SITES, type RecoverySettings } from './settings.ts'
+import { TARGET_FAULTS, LAGGING_SUCCESSOR } from './target-faults.ts'
 
 const FAULTS: readonly Fault<Cluster>[] = Object.freeze([...MACHINE_FAULTS, ...TARGET_FAULTS])
 
@@ -21,22 +17,8 @@ export const DEFAULT_RECOVERY: PlanOptions = Object.freeze({
 })
 
 /** What the seed determines before a recovery run starts. The operator chooses its actions during the run. */
-export interface RecoveryPlan extends Omit<Plan, 'faults'> {
+export interface RecoveryPlan extends RecoverySettings {
   readonly faults: readonly PlannedFault<Cluster>[]
-  /** The number of nodes at each site. */
-  readonly sizes: ReadonlyMap<string, number>
-  /** The wall-clock time at the start, in milliseconds since the Unix epoch. */
-  readonly epochMs: number
-  /** Client operations per simulated second, for each application. */
-  readonly rate: number
-  readonly lagMs: number
-  readonly keepMs: number
-  /** If true, the first site stands in for etcd: it cannot prove its identity, and can be rewound. */
-  readonly isEtcd: boolean
-  /** Clusters created before this time include nodes on the previous release. */
-  readonly oldUntilMs: number
-  /** If true, the operator turns encryption on and off and rotates keys, and the target damages some objects. */
-  readonly encrypts: boolean
 }
 
 /** Derives the plan from a seed. */

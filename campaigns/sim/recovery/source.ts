@@ -4,11 +4,11 @@ import type { Dial } from '../../../src/rpc/message-stream.ts'
 import type { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
 import { createClient } from '../workload/library.ts'
-import type { RecoveryWorld } from './world.ts'
+import type { RecoveryView } from './views.ts'
 
 /** Opens whichever cluster runs at a site, as the source of a standby. */
 export function openSource(
-  world: RecoveryWorld,
+  world: RecoveryView,
   process: Process,
   site: string,
   prefix: Uint8Array,

@@ -11,10 +11,8 @@ import {
 import { UnavailableError } from '../../../src/errors.ts'
 import type { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
-import type { Fault } from '../faults/fault.ts'
 import { SIMULATED_CIPHER } from './cipher.ts'
-import type { Cluster } from './cluster.ts'
-import type { RecoveryWorld } from './world.ts'
+import type { RecoveryView } from './views.ts'
 
 /** The archive location of all clusters. No real connection is made to it. */
 export const LOCATION = 's3://simulated/archive'
@@ -35,9 +33,15 @@ export const NO_COMPRESSION: Compression = Object.freeze({
 })
 
 /** A failure of the target that affects one host or all hosts. */
-interface Outage {
+export interface Outage {
   readonly kind: 'away' | 'slow' | 'loses-acks'
   readonly host: string | undefined
+}
+
+/** The world, with the checks that the target notifies. */
+interface TargetHost extends RecoveryView {
+  readonly archives: { damaged(dir: string): void }
+  readonly encryption: { readonly identities: readonly string[]; stored(name: string, content: Buffer): void }
 }
 
 /** The bucket that holds all archives. A request that was sent takes effect even if its process dies. */
@@ -51,10 +55,10 @@ export class Target {
   readonly #damaged = new Map<string, number>()
   /** The bases that were stored intact, including deleted ones. */
   readonly #intactBases: Base[] = []
-  readonly #world: RecoveryWorld
+  readonly #world: TargetHost
   readonly #rng: Rng
 
-  constructor(world: RecoveryWorld, rng: Rng) {
+  constructor(world: TargetHost, rng: Rng) {
     this.#world = world
     this.#rng = rng
   }
@@ -193,50 +197,4 @@ class MemoryStore implements ObjectStore {
   async delete(name: string): Promise<void> {
     await this.#send(`delete ${name}`, () => this.#objects.delete(name))
   }
-}
-
-function outage(kind: Outage['kind'], weight: number): Fault<Cluster> {
-  return {
-    name: `target-${kind}`,
-    weight,
-    minNodes: 1,
-    durationMs: 4000,
-    apply(cluster, rng) {
-      const { outages } = cluster.world.target
-      const active = { kind, host: rng.chance(0.3) ? cluster.leaderOrAny(rng) : undefined }
-      outages.add(active)
-      return () => void outages.delete(active)
-    },
-  }
-}
-
-/** Faults that affect the archive target. */
-export const TARGET_FAULTS: readonly Fault<Cluster>[] = [
-  outage('away', 14),
-  outage('slow', 8),
-  outage('loses-acks', 8),
-]
-
-/**
- * While the target is unreachable, a follower misses some entries, catches up, and becomes leader. This combination
- * rarely occurs by chance and takes up most of a run, so it is used only if `--faults` names it.
- */
-export const LAGGING_SUCCESSOR: Fault<Cluster> = {
-  name: 'lagging-successor',
-  weight: 4,
-  minNodes: 3,
-  durationMs: 4000,
-  apply(cluster, rng) {
-    const { outages } = cluster.world.target
-    if (outages.size > 0 || cluster.step?.archiveAndStandby.archive === undefined) return undefined
-    const follower = rng.pick(cluster.nodes.filter((node) => node !== cluster.leader))
-    const unreachable = { kind: 'away', host: undefined } as const
-    outages.add(unreachable)
-    follower.crash(false)
-    return () => {
-      follower.start()
-      cluster.events.after(600, () => cluster.leader?.transferLeadership(follower.id))
-      cluster.events.after(1000, () => outages.delete(unreachable))
-    }
-  },
 }

@@ -8,22 +8,22 @@ import { ArchiveChecks } from './checks/archives.ts'
 import { EncryptionChecks } from './checks/encryption.ts'
 import { LineageChecks } from './checks/lineages.ts'
 import { StandbyChecks } from './checks/standbys.ts'
-import type { Cluster } from './cluster.ts'
-import { type RecoveryPlan, SITES } from './plan.ts'
+import type { Cluster, ClusterHost } from './cluster.ts'
+import { SITES, type RecoverySettings } from './settings.ts'
 import { Target } from './target.ts'
 import type { Events } from '../engine/events.ts'
 
 /** Several sites on one network, with their clusters, applications and archives. */
-export class RecoveryWorld {
+export class RecoveryWorld implements ClusterHost {
   readonly events: Events
   readonly trace: Trace
-  readonly plan: RecoveryPlan
+  readonly plan: RecoverySettings
   readonly network: Network
   readonly target: Target
   readonly archives: ArchiveChecks
-  readonly encryption = new EncryptionChecks(this)
-  readonly standbys = new StandbyChecks(this)
-  readonly lineages = new LineageChecks(this)
+  readonly encryption: EncryptionChecks = new EncryptionChecks(this)
+  readonly standbys: StandbyChecks = new StandbyChecks(this)
+  readonly lineages: LineageChecks = new LineageChecks(this)
   /** Every cluster that ever existed, oldest first. */
   readonly clusters: Cluster[] = []
   /** The running applications. */
@@ -34,7 +34,7 @@ export class RecoveryWorld {
   primary!: Cluster
   readonly #stage: Stage
 
-  constructor(stage: Stage, network: Network, plan: RecoveryPlan) {
+  constructor(stage: Stage, network: Network, plan: RecoverySettings) {
     this.#stage = stage
     this.events = stage.events
     this.trace = stage.trace

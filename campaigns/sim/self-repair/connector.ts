@@ -1,17 +1,26 @@
 import { UnreachedError } from '../../../src/client/unary-call.ts'
 import { UnavailableError } from '../../../src/errors.ts'
+import type { NodeId } from '../../../src/raft/types.ts'
 import type { JoinerDeps } from '../../../src/server/joiner.ts'
 import type { StatusResponse } from '../../../src/wire/cluster.ts'
 import { membersMethod } from '../../../src/wire/services.ts'
 import { clientAddress } from '../engine/addresses.ts'
-import { CLIENT_STALL_TIMEOUT_MS } from '../engine/network.ts'
+import { CLIENT_STALL_TIMEOUT_MS, type Network } from '../engine/network.ts'
 import type { Process } from '../engine/process.ts'
 import { callOver } from '../engine/unary.ts'
-import type { NodeHost } from '../node.ts'
 import { ROOT } from '../../../src/kv/access/access-control.ts'
+import type { Invariants } from '../invariants.ts'
+import type { Trace } from '../trace.ts'
+
+interface ConnectorHost {
+  readonly network: Network
+  readonly trace: Trace
+  readonly ids: readonly NodeId[]
+  readonly invariants?: Invariants
+}
 
 /** Connects a node's joiner to the simulated network. */
-export function joinerConnector(world: NodeHost, process: Process): JoinerDeps['connector'] {
+export function joinerConnector(world: ConnectorHost, process: Process): JoinerDeps['connector'] {
   const dial = world.network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
   return {
     askMembers: (endpoint, request, timeoutMs) =>

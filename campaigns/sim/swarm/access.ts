@@ -7,11 +7,11 @@ import { NO_BYTES } from '../../../src/wire/protobuf.ts'
 import { Rng } from '../engine/rng.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import type { NodeSetup } from '../node.ts'
-import type { World } from '../world.ts'
-import { STANDBY_SITE } from './plan.ts'
+import type { WorldView } from '../world-view.ts'
 import { externalIdentity } from '../../../src/kv/access/identity.ts'
 import { bindingId } from '../../../src/kv/access/issuers.ts'
 import { type Binding, type Issuer, NO_ISSUER } from '../../../src/wire/issuers.ts'
+import { STANDBY_SITE } from './features.ts'
 
 /** The user and role of all applications. */
 const APP = 'app'
@@ -55,13 +55,13 @@ export function identifier(hasIssuer: boolean): NodeSetup['userOf'] {
 
 /** Sets up access control, then keeps turning it on and off, and granting and revoking a permission. */
 export class SimulatedAccess {
-  readonly #world: World
+  readonly #world: WorldView
   readonly #rng: Rng
   #hasGuardedChange = false
 
   readonly #hasIssuer: boolean
 
-  constructor(world: World, hasIssuer: boolean) {
+  constructor(world: WorldView, hasIssuer: boolean) {
     this.#hasIssuer = hasIssuer
     this.#world = world
     this.#rng = Rng.of(world.plan.seed, 'access')

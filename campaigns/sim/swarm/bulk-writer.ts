@@ -4,13 +4,13 @@ import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
 import { createClient } from '../workload/library.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
-import type { World } from '../world.ts'
+import type { WorldView } from '../world-view.ts'
 
 const PREFIX = `${UNTRACKED_PREFIX}b`
 
 /** Loads many keys while the faults last and, with `large-deletes`, now and then deletes them in one request. */
 export class BulkWriter {
-  readonly #world: World
+  readonly #world: WorldView
   readonly #process: Process
   readonly #rng: Rng
   readonly #client: BalsaClient
@@ -18,7 +18,7 @@ export class BulkWriter {
   /** True once its last request has ended. */
   isDone = false
 
-  constructor(world: World) {
+  constructor(world: WorldView) {
     this.#world = world
     this.#process = new Process('bulk', world.events)
     this.#rng = Rng.of(world.plan.seed, 'bulk writer')

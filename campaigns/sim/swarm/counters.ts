@@ -4,13 +4,13 @@ import { Rng } from '../engine/rng.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import { createClient } from '../workload/library.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
-import type { World } from '../world.ts'
+import type { WorldView } from '../world-view.ts'
 
 const KEY = `${UNTRACKED_PREFIX}counter`
 
 /** Increments one key from several loops while the faults last. Each call must count once, and get a value of its own. */
 export class SimulatedCounters {
-  readonly #world: World
+  readonly #world: WorldView
   readonly #rng: Rng
   readonly #returned = new Set<string>()
   /** Each value of the counter in the log, with the revision that created the key. The operator may delete it. */
@@ -19,7 +19,7 @@ export class SimulatedCounters {
   #possible = 0
   #running = 0
 
-  constructor(world: World) {
+  constructor(world: WorldView) {
     this.#world = world
     this.#rng = Rng.of(world.plan.seed, 'counters')
   }

@@ -2,7 +2,7 @@ import { CHECK_MS } from '../../../src/replica/leases/lease-keeper.ts'
 import type { Replica } from '../../../src/replica/replica.ts'
 import { Rng } from '../engine/rng.ts'
 import type { SimulatedNode } from '../node.ts'
-import type { World } from '../world.ts'
+import type { WorldView } from '../world-view.ts'
 
 /** A write that changes nothing, and that no guard refuses. */
 export const NOTHING = Object.freeze({ type: 'revokeLease', lease: 2n ** 61n } as const)
@@ -13,10 +13,10 @@ export const NOTHING = Object.freeze({ type: 'revokeLease', lease: 2n ** 61n } a
  * one term, and with real writes.
  */
 export class ExpiryBound {
-  readonly #world: World
+  readonly #world: WorldView
   readonly #rng: Rng
 
-  constructor(world: World) {
+  constructor(world: WorldView) {
     this.#world = world
     this.#rng = Rng.of(world.plan.seed, 'expiry bound')
   }

@@ -1,12 +1,12 @@
 import { MIB } from '../../../src/units.ts'
 import { AMPLE_SPACE } from '../engine/disk.ts'
 import { Rng } from '../engine/rng.ts'
-import type { Fault } from '../faults/fault.ts'
+import type { Fault, PlannedFault } from '../faults/fault.ts'
 import { MACHINE_FAULTS } from '../faults/index.ts'
-import type { PlannedFault, PlanOptions } from '../plan.ts'
-import { TARGET_FAULTS } from '../recovery/target.ts'
+import type { PlanOptions } from '../plan.ts'
+import { TARGET_FAULTS } from '../recovery/target-faults.ts'
 import type { World } from '../world.ts'
-import type { Feature } from './plan.ts'
+import type { Feature } from './features.ts'
 
 /** A disk has less space than the guard requires. If that outlasts the faults, it is left to the operator. */
 const lowDisk: Fault<World> = {
@@ -75,7 +75,7 @@ export function featureFaultsOf(
   features: ReadonlySet<Feature>,
   troubleMs: number,
   options: PlanOptions,
-): Omit<PlannedFault, 'number'>[] {
+): Omit<PlannedFault<World>, 'number'>[] {
   return BY_FEATURE.flatMap(([feature, all, counts]) => {
     const rng = Rng.of(seed, `faults of ${feature}`)
     const possible = all.filter(({ name }) => options.faults.includes(name))

@@ -1,7 +1,7 @@
 import type { ConditionKind } from '../../../src/health/conditions.ts'
 import type { ErrorDetail } from '../../../src/wire/error-detail.ts'
 import type { SimulatedNode } from '../node.ts'
-import type { World } from '../world.ts'
+import type { WorldView } from '../world-view.ts'
 
 interface Guard {
   readonly name: string
@@ -34,10 +34,10 @@ const MAX_UNREPORTED = 3
 export class GuardChecks {
   /** The guards that refused a request, and the conditions that nodes reported. */
   readonly tripped = new Set<string>()
-  readonly #world: World
+  readonly #world: WorldView
   readonly #unreported = new Map<Guard, { readonly count: number; readonly at: number }>()
 
-  constructor(world: World) {
+  constructor(world: WorldView) {
     this.#world = world
   }
 

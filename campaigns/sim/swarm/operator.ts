@@ -7,9 +7,10 @@ import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
 import type { SimulatedNode } from '../node.ts'
 import { createClient } from '../workload/library.ts'
-import type { World } from '../world.ts'
+import type { WorldView } from '../world-view.ts'
+import { AMPLE_MEMORY } from './features.ts'
 import type { GuardChecks } from './guards.ts'
-import { AMPLE_MEMORY } from './plan.ts'
+import type { SwarmSites } from './sites.ts'
 
 const POLL_MS = 500
 
@@ -28,17 +29,19 @@ export class SwarmOperator {
   mayDeleteKeys = false
   /** Until this is set, a low disk gets more space only if no majority of the voters has enough. */
   freesAllDisks = false
-  readonly #world: World
+  readonly #world: WorldView
   readonly #guards: GuardChecks
+  readonly #sites: SwarmSites | undefined
   readonly #process: Process
   readonly #client: BalsaClient
   /** The number of consecutive polls at which the standby was low on memory at this revision. */
   #stall = { revision: 0, polls: 0 }
   #fruitlessPolls = 0
 
-  constructor(world: World, guards: GuardChecks) {
+  constructor(world: WorldView, guards: GuardChecks, sites: SwarmSites | undefined) {
     this.#world = world
     this.#guards = guards
+    this.#sites = sites
     this.#process = new Process('operator', world.events)
     this.#client = createClient(this.#process, world, world.ids, Rng.of(world.plan.seed, 'operator'))
   }
@@ -62,7 +65,7 @@ export class SwarmOperator {
   }
 
   get #standbyNodes(): readonly SimulatedNode[] {
-    return this.#world.swarm!.sites?.standby?.nodes ?? []
+    return this.#sites?.standby?.nodes ?? []
   }
 
   async #work(): Promise<void> {
@@ -120,7 +123,7 @@ export class SwarmOperator {
   /** A standby's keys can only be deleted at its source. If they do not fit until then, it needs more memory. */
   #relieveStandby(low: readonly SimulatedNode[]): void {
     const world = this.#world
-    const { primary, standby } = world.swarm!.sites ?? {}
+    const { primary, standby } = this.#sites ?? {}
     const revision = standby?.revision ?? 0
     const isStalled = low.length > 0 && revision === this.#stall.revision
     const { polls } = (this.#stall = { revision, polls: isStalled ? this.#stall.polls + 1 : 0 })

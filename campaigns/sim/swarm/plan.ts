@@ -2,32 +2,11 @@ import { resolveConfig } from '../../../src/config/config.ts'
 import { Level } from '../../../src/kv/feature-level.ts'
 import type { RetentionPolicy } from '../../../src/kv/history/retention.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
-import { GIB, MIB } from '../../../src/units.ts'
+import { MIB } from '../../../src/units.ts'
 import { Rng } from '../engine/rng.ts'
 import { ALL_FAULTS, DEFAULT_SELF_REPAIR, type Plan, planOf, type PlanOptions } from '../plan.ts'
 import { featureFaultsOf, SWARM_FAULTS } from './faults.ts'
-
-export const FEATURES = Object.freeze([
-  'access-control',
-  'archive',
-  'fast-writes',
-  'history-limits',
-  'large-deletes',
-  'leases',
-  'low-disk',
-  'low-memory',
-  'mixed-releases',
-  'priorities',
-  'quotas',
-  'rate-limits',
-  'read-replicas',
-  'self-repair',
-  'standby',
-  'counters',
-  'semaphores',
-] as const)
-
-export type Feature = (typeof FEATURES)[number]
+import { FEATURES, type Feature, STANDBY_SITE, AMPLE_MEMORY } from './features.ts'
 
 /** The default options of `npm run campaign -- sim`. */
 export const DEFAULT_SWARM: PlanOptions = Object.freeze({
@@ -35,30 +14,6 @@ export const DEFAULT_SWARM: PlanOptions = Object.freeze({
   nodes: [1, 3, 5],
   faults: [...new Set([...ALL_FAULTS, ...DEFAULT_SELF_REPAIR.faults, ...SWARM_FAULTS])],
 })
-
-/** The site of the standby. Its nodes are named after it. */
-export const STANDBY_SITE = 'west'
-
-/** A memory limit that no run reaches. */
-export const AMPLE_MEMORY = 64 * GIB
-
-/** The features of a run, and their limits. */
-export interface SwarmPlan {
-  readonly features: ReadonlySet<Feature>
-  /** The feature level that nodes support before their upgrade. */
-  readonly oldLevel: number
-  /** A node that joins as a learner, in addition to `Plan.nodes`. */
-  readonly readReplica: NodeId | undefined
-  readonly standbyNodes: number
-  /** With access control, applications log in with an issuer's tokens. */
-  readonly hasIssuer: boolean
-  /** In bytes. A node that is not listed has no limit. */
-  readonly memory: ReadonlyMap<NodeId, number>
-  /** Each byte of the index counts as this many, so that a few dozen keys fill a node. */
-  readonly indexScale: number
-  /** The operator's remedy for low memory. */
-  readonly memoryRemedy: 'delete keys' | 'add memory'
-}
 
 /** Derives the plan from a seed, which also draws the features unless the options list them. */
 export function swarmPlanOf(seed: number, options: PlanOptions): Plan {

@@ -7,7 +7,7 @@ import { Rng } from '../engine/rng.ts'
 import { effectsOf } from '../ledger.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import { type ClientRequest, UNTRACKED_PREFIX } from '../workload/operation.ts'
-import type { World } from '../world.ts'
+import type { WorldView } from '../world-view.ts'
 
 /** Nested, disjoint, and covering keys that expire. */
 const PREFIXES = ['k', 'k1', 'passing ', 'passing c1', 'passing u', UNTRACKED_PREFIX + 'h', UNTRACKED_PREFIX]
@@ -28,7 +28,7 @@ type Effect = readonly [key: string, value: string | undefined]
  * also sets rate limits, under which all other checks must still hold.
  */
 export class SimulatedQuotas {
-  readonly #world: World
+  readonly #world: WorldView
   readonly #rng: Rng
   readonly #values = new Map<string, string>()
   /** By prefix, with the entry that set each. */
@@ -42,7 +42,7 @@ export class SimulatedQuotas {
   #effects: Effect[] = []
   #hasRateLimit = false
 
-  constructor(world: World) {
+  constructor(world: WorldView) {
     this.#world = world
     this.#rng = Rng.of(world.plan.seed, 'quotas')
   }

@@ -7,8 +7,8 @@ import { Cluster } from '../recovery/cluster.ts'
 import { runOnLeader } from '../recovery/commands.ts'
 import { RecoveryWorld } from '../recovery/world.ts'
 import { LOCATION } from '../recovery/target.ts'
-import type { World } from '../world.ts'
-import { STANDBY_SITE } from './plan.ts'
+import type { WorldView } from '../world-view.ts'
+import { STANDBY_SITE } from './features.ts'
 
 /** The site of the cluster under test, whose nodes are n1, n2 and so on. */
 const SITE = 'n'
@@ -21,11 +21,11 @@ export class SwarmSites {
   readonly recovery: RecoveryWorld
   readonly primary: Cluster
   readonly standby: Cluster | undefined
-  readonly #world: World
+  readonly #world: WorldView
   readonly #process: Process
   readonly #rng: Rng
 
-  constructor(world: World, setup: NodeSetup) {
+  constructor(world: WorldView, setup: NodeSetup) {
     const { events, ids, plan } = world
     const { standbyNodes } = plan.swarm!
     const rng = (this.#rng = Rng.of(plan.seed, 'sites'))
@@ -33,7 +33,6 @@ export class SwarmSites {
     this.#process = new Process('operator of the sites', events)
     this.recovery = new RecoveryWorld(world, world.network, {
       ...plan,
-      faults: [],
       selfRepair: undefined,
       sizes: new Map([
         [SITE, ids.length],

@@ -2,14 +2,14 @@ import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import type { LogEntry } from '../../../src/raft/types.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import { DEFAULT_SETUP, type NodeSetup } from '../node.ts'
-import type { World } from '../world.ts'
+import type { WorldView } from '../world-view.ts'
 import { identifier, SimulatedAccess } from './access.ts'
 import { BulkWriter } from './bulk-writer.ts'
 import { SimulatedCounters } from './counters.ts'
 import { ExpiryBound } from './expiry-bound.ts'
+import type { SwarmPlan } from './features.ts'
 import { GuardChecks } from './guards.ts'
 import { SwarmOperator } from './operator.ts'
-import type { SwarmPlan } from './plan.ts'
 import { SimulatedQuotas } from './quotas.ts'
 import { SwarmSites } from './sites.ts'
 
@@ -25,7 +25,7 @@ export class Swarm {
   readonly counters: SimulatedCounters | undefined
   readonly #expiryBound: ExpiryBound | undefined
 
-  constructor(world: World, { features, oldLevel, hasIssuer }: SwarmPlan) {
+  constructor(world: WorldView, { features, oldLevel, hasIssuer }: SwarmPlan) {
     const hasAny = (...wanted: readonly Parameters<typeof features.has>[0][]): boolean =>
       wanted.some((feature) => features.has(feature))
     this.setup = {
@@ -34,8 +34,8 @@ export class Swarm {
       ...(hasAny('access-control') && { userOf: identifier(hasIssuer) }),
     }
     this.guards = new GuardChecks(world)
-    this.operator = new SwarmOperator(world, this.guards)
     this.sites = hasAny('archive', 'standby') ? new SwarmSites(world, this.setup) : undefined
+    this.operator = new SwarmOperator(world, this.guards, this.sites)
     this.quotas = hasAny('quotas', 'rate-limits') ? new SimulatedQuotas(world) : undefined
     this.access = hasAny('access-control') ? new SimulatedAccess(world, hasIssuer) : undefined
     this.bulkWriter = hasAny('large-deletes', 'low-memory') ? new BulkWriter(world) : undefined

@@ -1,20 +1,10 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import { Rng } from '../engine/rng.ts'
 import { Process } from '../engine/process.ts'
-import type { World } from '../world.ts'
+import type { WorldView } from '../world-view.ts'
 import { Arrivals } from './arrivals.ts'
 import { createClient } from './library.ts'
 import { sendRequest, isFast, type ClientRequest, type Condition, type Outcome } from './operation.ts'
-
-/** An operation as observed by a client. Times are in milliseconds of virtual time. */
-export interface RecordedOp {
-  /** The logical process that sent it. A worker becomes a new process after an operation with an unknown outcome. */
-  readonly process: string
-  readonly request: ClientRequest
-  readonly outcome: Outcome
-  readonly startedAt: number
-  readonly ended: number
-}
 
 /** How far an operation may overrun its deadline, since the library's timers are coarse. */
 const DEADLINE_SLACK_MS = 250
@@ -29,7 +19,7 @@ const MAX_SCAN_PAGES = 500
 export class SimulatedClient {
   readonly name: string
   readonly process: Process
-  readonly #world: World
+  readonly #world: WorldView
   readonly #client: BalsaClient
   /** The last value and revision seen for each key, used to build conditions that are likely to hold. */
   readonly #known = new Map<string, { value: string; revision: number }>()
@@ -42,7 +32,7 @@ export class SimulatedClient {
   #working = 0
   #stopped = false
 
-  constructor(world: World, name: string) {
+  constructor(world: WorldView, name: string) {
     const { plan } = world
     const rng = Rng.of(plan.seed, `client ${name}`)
     this.name = name
@@ -114,7 +104,7 @@ export class SimulatedClient {
       const startedAt = events.now
       const pausedBefore = this.#pausedMs
       const before = this.#world.ledger.now
-      this.#world.swarm?.quotas?.sending(request)
+      this.#world.sending(request)
       this.#working++
       const outcome = await sendRequest(this.#client, request)
       this.#working--

@@ -4,8 +4,8 @@ import { BalsaError } from '../../../src/errors.ts'
 import { Rng } from '../engine/rng.ts'
 import { Process } from '../engine/process.ts'
 import type { LedgerChange } from '../ledger-types.ts'
-import { clockRateOf } from '../plan.ts'
-import type { World } from '../world.ts'
+import { clockRateOf } from '../settings.ts'
+import type { WorldView } from '../world-view.ts'
 import { createClient } from './library.ts'
 import { UNTRACKED_PREFIX } from './operation.ts'
 
@@ -18,7 +18,7 @@ export const MAX_TTL_MS = 4000
  */
 export class LeaseHolder {
   readonly name: string
-  readonly #world: World
+  readonly #world: WorldView
   readonly #process: Process
   readonly #client: BalsaClient
   readonly #rng: Rng
@@ -28,7 +28,7 @@ export class LeaseHolder {
   readonly #leases = new Map<string, bigint>()
   #stopped = false
 
-  constructor(world: World, name: string) {
+  constructor(world: WorldView, name: string) {
     this.name = name
     this.#world = world
     this.#rng = Rng.of(world.plan.seed, `lease holder ${name}`)

@@ -7,7 +7,7 @@ import { clientAddress } from '../engine/addresses.ts'
 import type { Rng } from '../engine/rng.ts'
 import { CLIENT_STALL_TIMEOUT_MS, type Network } from '../engine/network.ts'
 import type { Process } from '../engine/process.ts'
-import type { Plan } from '../plan.ts'
+import type { Settings } from '../settings.ts'
 
 /**
  * Creates a real library client in a simulated process.
@@ -17,7 +17,10 @@ import type { Plan } from '../plan.ts'
  */
 export function createClient(
   process: Process,
-  { plan, network }: { readonly plan: Pick<Plan, 'timeoutMs'>; readonly network: Pick<Network, 'dialer'> },
+  {
+    plan,
+    network,
+  }: { readonly plan: Pick<Settings, 'timeoutMs'>; readonly network: Pick<Network, 'dialer'> },
   known: readonly NodeId[],
   rng: Rng,
   onWatchProgress?: () => void,

@@ -77,6 +77,16 @@ export type Outcome =
   | { readonly type: 'ok'; readonly response: ClientResponse }
   | { readonly type: 'failed' | 'unknown'; readonly code: string; readonly message: string }
 
+/** An operation as observed by a client. Times are in milliseconds of virtual time. */
+export interface RecordedOp {
+  /** The logical process that sent it. A worker becomes a new process after an operation with an unknown outcome. */
+  readonly process: string
+  readonly request: ClientRequest
+  readonly outcome: Outcome
+  readonly startedAt: number
+  readonly ended: number
+}
+
 /** True for a fast write, whose response is only an acknowledgment. */
 export function isFast(request: ClientRequest): boolean {
   return 'fast' in request && request.fast === true

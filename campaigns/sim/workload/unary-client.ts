@@ -7,7 +7,7 @@ import { CLIENT_STALL_TIMEOUT_MS } from '../engine/network.ts'
 import { Process } from '../engine/process.ts'
 import { callOver } from '../engine/unary.ts'
 import type { SimulatedNode } from '../node.ts'
-import type { World } from '../world.ts'
+import type { WorldView } from '../world-view.ts'
 import { transientKeyRequest } from './client.ts'
 import { type ClientRequest, type Condition, isWrite, type Outcome } from './operation.ts'
 import { forBalsa, forEtcd, type Translation } from './unary-apis.ts'
@@ -28,7 +28,7 @@ const NEEDS_LEADER: readonly Field[] = [['hasleader', 'true']]
 export class UnaryClient {
   readonly name: string
   readonly node: SimulatedNode
-  readonly #world: World
+  readonly #world: WorldView
   readonly #process: Process
   readonly #dial: Dial
   /** Keys that are put once and deleted once, oldest first. */
@@ -36,7 +36,7 @@ export class UnaryClient {
   #working = 0
   #stopped = false
 
-  constructor(world: World, name: string, node: SimulatedNode) {
+  constructor(world: WorldView, name: string, node: SimulatedNode) {
     this.name = name
     this.#world = world
     this.node = node

@@ -4,7 +4,7 @@ import type { Watch } from '../../../src/client/watch.ts'
 import { CompactedError } from '../../../src/errors.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
-import type { World } from '../world.ts'
+import type { WorldView } from '../world-view.ts'
 import { describeChange, describeExpected, ExpectedChanges, type Watched } from './expected-changes.ts'
 import { createClient } from './library.ts'
 
@@ -28,14 +28,14 @@ interface WatchSpec {
  * everything they deliver. Often both watch the same range.
  */
 export class SimulatedWatcher {
-  readonly #world: World
+  readonly #world: WorldView
   readonly #process: Process
   readonly #name: string
   readonly #rng: Rng
   readonly #client: BalsaClient
   readonly #current = new Set<WatchCheck>()
 
-  constructor(world: World, process: Process) {
+  constructor(world: WorldView, process: Process) {
     this.#world = world
     this.#process = process
     this.#name = `${process.name} watching`
@@ -106,7 +106,7 @@ export class SimulatedWatcher {
 
 /** Checks a watch against the ledger, which has all changes. Each delivered change must be the next expected one. */
 class WatchCheck {
-  readonly #world: World
+  readonly #world: WorldView
   readonly #name: string
   readonly #watch: Watch
   readonly spec: WatchSpec
@@ -116,7 +116,7 @@ class WatchCheck {
   /** Undefined until the watch's start revision is known. */
   #expected: ExpectedChanges | undefined
 
-  constructor(world: World, name: string, watch: Watch, spec: WatchSpec) {
+  constructor(world: WorldView, name: string, watch: Watch, spec: WatchSpec) {
     this.#world = world
     this.#name = name
     this.#watch = watch

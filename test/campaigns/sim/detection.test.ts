@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { Change } from '../../../campaigns/sim/engine/rows.ts'
+import type { StoredChange } from '../../../campaigns/sim/ledger-types.ts'
 import { configurationOf } from '../../../src/raft/configuration.ts'
 import { EntryKind, LOG_START, type LogEntry } from '../../../src/raft/types.ts'
 import type { Input, Output } from '../../../src/raft/boundary.ts'
@@ -8,13 +10,10 @@ import type { NodeView } from '../../../src/raft/node.ts'
 import { stateRecord } from '../../../src/storage/log/log-records.ts'
 import { encodeCommand } from '../../../src/wire/command.ts'
 import { sealEntries } from '../../../src/wire/entry.ts'
-import type { Change } from '../../../campaigns/sim/engine/disk.ts'
 import { Invariants } from '../../../campaigns/sim/invariants.ts'
 import { Ledger } from '../../../campaigns/sim/ledger.ts'
-import type { StoredChange } from '../../../campaigns/sim/stored.ts'
 import { problemOf } from '../../../campaigns/sim/verdict.ts'
-import type { RecordedOp } from '../../../campaigns/sim/workload/client.ts'
-import type { ClientRequest } from '../../../campaigns/sim/workload/operation.ts'
+import type { ClientRequest, RecordedOp } from '../../../campaigns/sim/workload/operation.ts'
 
 const TICKS: readonly Input[] = [{ type: 'tick' }]
 

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { before, describe, it } from 'node:test'
 import type { RunResult } from '../../../campaigns/sim/run.ts'
 import { scenarioOf } from '../../../campaigns/sim/scenario.ts'
-import { DEFAULT_SWARM, FEATURES, swarmPlanOf } from '../../../campaigns/sim/swarm/plan.ts'
+import { FEATURES } from '../../../campaigns/sim/swarm/features.ts'
+import { DEFAULT_SWARM, swarmPlanOf } from '../../../campaigns/sim/swarm/plan.ts'
 
 const EVERYTHING = { ...DEFAULT_SWARM, features: FEATURES, nodes: [3] }
 const GUARDS = ['conditions: disk low', 'conditions: memory low', 'refusals: permission']

@@ -10,9 +10,10 @@ import { MemoryStateStore } from '../../../../src/storage/memory-stores.ts'
 import { nullDestination } from '../../../../src/storage/snapshot/builder.ts'
 import type { Rng } from '../../engine/rng.ts'
 import { identityOf, recipientsIn } from '../cipher.ts'
-import type { Cluster, Step } from '../cluster.ts'
 import { differenceOf, type State, stateOf } from '../history.ts'
-import type { RecoveryWorld } from '../world.ts'
+import type { Target } from '../target.ts'
+import type { Step, ClusterView, RecoveryView } from '../views.ts'
+import type { EncryptionChecks } from './encryption.ts'
 
 /** Runs do not wait for a longer retention period to pass. */
 const MAX_KEEP_MS = 10_000
@@ -20,7 +21,7 @@ const MAX_KEEP_MS = 10_000
 /** One archive directory at the target. */
 interface ArchiveDir {
   readonly name: string
-  readonly cluster: Cluster
+  readonly cluster: ClusterView
   /** The revision at which the archive was started. */
   readonly firstRevision: number
   /** True if data was dropped before it was archived. */
@@ -36,7 +37,7 @@ interface ArchiveDir {
 
 /** A restore point in an archive, and what the model expects of it. */
 export interface Sample {
-  readonly cluster: Cluster
+  readonly cluster: ClusterView
   readonly archive: Archive
   readonly restorePoint: RestorePoint
   /**
@@ -45,19 +46,24 @@ export interface Sample {
   readonly mustBeLast: boolean
 }
 
+interface ArchiveHost extends RecoveryView {
+  readonly target: Target
+  readonly encryption: EncryptionChecks
+}
+
 /** Checks that archives restore to states that their clusters actually had, and that they are eventually complete. */
 export class ArchiveChecks {
-  readonly #world: RecoveryWorld
+  readonly #world: ArchiveHost
   readonly #rng: Rng
   readonly #dirs = new Map<string, ArchiveDir>()
 
-  constructor(world: RecoveryWorld, rng: Rng) {
+  constructor(world: ArchiveHost, rng: Rng) {
     this.#world = world
     this.#rng = rng
   }
 
   /** Records the cluster's archive directory, if it has one. */
-  track(cluster: Cluster, { archiveAndStandby, state }: Step): ArchiveDir | undefined {
+  track(cluster: ClusterView, { archiveAndStandby, state }: Step): ArchiveDir | undefined {
     const name = archiveAndStandby.archive?.folder
     if (name === undefined) return undefined
     const dir = this.#dirs.get(name) ?? {
@@ -74,7 +80,7 @@ export class ArchiveChecks {
     return dir
   }
 
-  ownerOf(dir: string): Cluster | undefined {
+  ownerOf(dir: string): ClusterView | undefined {
     return this.#dirs.get(dir)?.cluster
   }
 
@@ -84,7 +90,7 @@ export class ArchiveChecks {
     if (dir !== undefined) dir.mayHaveGap = dir.isDamaged = true
   }
 
-  stepped(cluster: Cluster, before: Step, after: Step): void {
+  stepped(cluster: ClusterView, before: Step, after: Step): void {
     const dir = this.track(cluster, after)
     if (dir === undefined) return
     const [oldEvents, newEvents] = [before.archiveAndStandby.events, after.archiveAndStandby.events]
@@ -130,7 +136,7 @@ export class ArchiveChecks {
   }
 
   /** Rebuilds one restore point from each of these clusters' archives. */
-  async check(clusters: readonly Cluster[]): Promise<void> {
+  async check(clusters: readonly ClusterView[]): Promise<void> {
     for (const dir of this.#dirs.values()) {
       const sample = clusters.includes(dir.cluster) && (await this.sample(this.#rng, [dir]))
       if (!sample) continue
@@ -186,7 +192,7 @@ export class ArchiveChecks {
    * Describes what a cluster's archive is still missing. Returns undefined if it is up to date and has no unexplained
    * gap.
    */
-  async lag(cluster: Cluster): Promise<string | undefined> {
+  async lag(cluster: ClusterView): Promise<string | undefined> {
     const step = cluster.step!
     const dir = this.track(cluster, step)
     if (dir === undefined || step.archiveAndStandby.following?.copyingAfter !== undefined) return undefined

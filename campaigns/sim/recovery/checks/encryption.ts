@@ -2,9 +2,8 @@ import { posix } from 'node:path'
 import type { SetArchiveRequest } from '../../../../src/wire/archive.ts'
 import type { ArchiveSettings } from '../../../../src/wire/archive-and-standby.ts'
 import { identityOf, recipientOf, recipientsIn } from '../cipher.ts'
-import type { Cluster, Step } from '../cluster.ts'
-import { LOCATION } from '../target.ts'
-import type { RecoveryWorld } from '../world.ts'
+import { LOCATION, type Target } from '../target.ts'
+import type { Step, ClusterView, RecoveryView } from '../views.ts'
 
 /** What a command does to the recipients. Each new key is used by only one command. */
 export type KeyChange = 'new key' | 'two new keys' | 'keep' | 'plaintext'
@@ -19,17 +18,22 @@ interface Secrets {
   readonly values: Set<string>
 }
 
+interface EncryptionHost extends RecoveryView {
+  readonly target: Target
+  readonly archives: { ownerOf(dir: string): ClusterView | undefined }
+}
+
 /** Checks that recipients change only on request, and that nothing reaches the target in plaintext while they are set. */
 export class EncryptionChecks {
   /** The operator's private keys, old and new. */
   readonly identities: string[] = []
-  readonly #world: RecoveryWorld
+  readonly #world: EncryptionHost
   /** The commands by `keepMs`, which is unique so that an entry can be traced to its command. */
   readonly #requests = new Map<number, SetArchiveRequest>()
   readonly #applied = new Set<number>()
-  readonly #secrets = new Map<Cluster, Secrets>()
+  readonly #secrets = new Map<ClusterView, Secrets>()
 
-  constructor(world: RecoveryWorld) {
+  constructor(world: EncryptionHost) {
     this.#world = world
   }
 
@@ -44,7 +48,7 @@ export class EncryptionChecks {
     return request
   }
 
-  stepped(cluster: Cluster, before: Step, after: Step): void {
+  stepped(cluster: ClusterView, before: Step, after: Step): void {
     if (!this.#world.plan.encrypts) return
     const { seen, values } = this.#secretsOf(cluster, before)
     const settings = after.archiveAndStandby.archive
@@ -58,7 +62,7 @@ export class EncryptionChecks {
     }
   }
 
-  #changed(cluster: Cluster, before: ArchiveSettings | undefined, after: ArchiveSettings): void {
+  #changed(cluster: ClusterView, before: ArchiveSettings | undefined, after: ArchiveSettings): void {
     // The archiver also proposes settings, when it changes the directory.
     const request = this.#applied.has(after.keepMs) ? undefined : this.#requests.get(after.keepMs)
     this.#applied.add(after.keepMs)
@@ -72,7 +76,11 @@ export class EncryptionChecks {
   }
 
   /** Forced recovery has turned one cluster into another. */
-  recovered(cluster: Cluster, before: ArchiveSettings | undefined, after: ArchiveSettings | undefined): void {
+  recovered(
+    cluster: ClusterView,
+    before: ArchiveSettings | undefined,
+    after: ArchiveSettings | undefined,
+  ): void {
     if (!this.#world.plan.encrypts || before === undefined || before.keepMs !== after?.keepMs) return
     if (before.recipients.join() !== after.recipients.join())
       cluster.broken('encryption', 'forced recovery changed the recipients')
@@ -97,7 +105,7 @@ export class EncryptionChecks {
     return undefined
   }
 
-  #secretsOf(cluster: Cluster, { state }: Step): Secrets {
+  #secretsOf(cluster: ClusterView, { state }: Step): Secrets {
     if (!this.#secrets.has(cluster))
       this.#secrets.set(cluster, { seen: new Set(state.keys.map(({ value }) => value)), values: new Set() })
     return this.#secrets.get(cluster)!

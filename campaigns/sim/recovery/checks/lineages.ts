@@ -1,41 +1,40 @@
 import { Level } from '../../../../src/kv/feature-level.ts'
 import { ROOT } from '../../../../src/kv/access/access-control.ts'
 import type { ApplyResult, StateMachine } from '../../../../src/kv/types.ts'
-import type { Cluster, Step } from '../cluster.ts'
 import { keysText } from '../history.ts'
-import type { RecoveryWorld } from '../world.ts'
+import type { Step, ClusterView, RecoveryView } from '../views.ts'
 
 interface Write {
   /** The cluster that had acknowledged the client's latest write when this one was sent. */
-  readonly after: Cluster | undefined
-  appliedBy?: Cluster | undefined
+  readonly after: ClusterView | undefined
+  appliedBy?: ClusterView | undefined
 }
 
 /** Checks that revisions, lease IDs, session IDs and clients only move forward from a cluster to its successors. */
 export class LineageChecks {
-  readonly #world: RecoveryWorld
+  readonly #world: RecoveryView
   /**
    * Lower bounds for a successor's revisions: the highest that it could know of, and the highest that its lineage
    * actually reached.
    */
-  readonly #floors = new Map<Cluster, { readonly known: number; readonly reached: number }>()
+  readonly #floors = new Map<ClusterView, { readonly known: number; readonly reached: number }>()
   /**
    * Clusters restored from below the `Identity` feature level. Their members may run an older release, so their first
    * revision is derived from the backup alone, and is not ordered relative to clock-based revisions.
    */
-  readonly #unclocked: Cluster[] = []
+  readonly #unclocked: ClusterView[] = []
   /** The lease IDs and session IDs that each cluster has issued. */
-  readonly #ids = new Map<Cluster, Set<string>>()
+  readonly #ids = new Map<ClusterView, Set<string>>()
   /** The sessions that a standby had before it joined the lineage. They count only if they outlive its promotion. */
-  readonly #earlySessions = new Map<Cluster, number[]>()
+  readonly #earlySessions = new Map<ClusterView, number[]>()
   /** True once a cluster has followed or succeeded another while either was below the `Identity` level. */
   #hasOldSuccessor = false
   /** Keyed by value. */
   readonly #writes = new Map<string, Write>()
   /** For each client, the newest cluster with an identity that has acknowledged one of its writes. */
-  readonly #reached = new Map<string, Cluster>()
+  readonly #reached = new Map<string, ClusterView>()
 
-  constructor(world: RecoveryWorld) {
+  constructor(world: RecoveryView) {
     this.#world = world
   }
 
@@ -44,7 +43,7 @@ export class LineageChecks {
    *
    * @param known the highest revision in its backup, archive or data directory
    */
-  recordSuccessor(cluster: Cluster, known: number): void {
+  recordSuccessor(cluster: ClusterView, known: number): void {
     const byClock = this.#lineageOf(cluster).filter(
       (other) => !this.#unclocked.some((each) => other.descendsFrom(each)),
     )
@@ -52,7 +51,7 @@ export class LineageChecks {
   }
 
   /** A cluster that was restored node by node has started. */
-  restored(cluster: Cluster, featureLevel: number): void {
+  restored(cluster: ClusterView, featureLevel: number): void {
     if (cluster.ids.length > 1 && featureLevel < Level.Identity) this.#unclocked.push(cluster)
   }
 
@@ -68,7 +67,7 @@ export class LineageChecks {
     this.#reached.set(client, appliedBy)
   }
 
-  stepped(cluster: Cluster, before: Step, after: Step, result: ApplyResult, machine: StateMachine): void {
+  stepped(cluster: ClusterView, before: Step, after: Step, result: ApplyResult, machine: StateMachine): void {
     const { revision, keys, leases } = after.state
     const isOldSuccessor = cluster.parents.size > 0 && before.featureLevel < Level.Identity
     this.#hasOldSuccessor ||= isOldSuccessor || [...cluster.parents].some(({ step }) => !step?.isIdentified)
@@ -103,7 +102,7 @@ export class LineageChecks {
     }
   }
 
-  #issued(cluster: Cluster, { isIdentified }: Step, kind: string, id: bigint | number): void {
+  #issued(cluster: ClusterView, { isIdentified }: Step, kind: string, id: bigint | number): void {
     if (this.#world.isEtcd(cluster.site)) return
     const name = `${kind} ${id}`
     const earlier = this.#lineageOf(cluster).find((other) => this.#ids.get(other)?.has(name))
@@ -117,12 +116,12 @@ export class LineageChecks {
    * A client never moves to an ancestor. It may move only to a successor, unless an ancestor was recorded before it
    * had an identity: such an ancestor is known only by its name, which other clusters may share.
    */
-  #mayMove(from: Cluster, to: Cluster): boolean {
+  #mayMove(from: ClusterView, to: ClusterView): boolean {
     return to.descendsFrom(from) || (this.#hasOldSuccessor && !from.descendsFrom(to))
   }
 
   /** All clusters that share an ancestor with this one. */
-  #lineageOf(cluster: Cluster): Cluster[] {
+  #lineageOf(cluster: ClusterView): ClusterView[] {
     const { clusters } = this.#world
     const ancestors = clusters.filter((other) => cluster.descendsFrom(other))
     return clusters.filter((other) => ancestors.some((ancestor) => other.descendsFrom(ancestor)))

@@ -1,7 +1,6 @@
 import { Level } from '../../../../src/kv/feature-level.ts'
-import type { Cluster, Step } from '../cluster.ts'
 import { keysText, type State, textOf, within } from '../history.ts'
-import type { RecoveryWorld } from '../world.ts'
+import type { Step, ClusterView, RecoveryView } from '../views.ts'
 
 /** The TTL that docs/standby.md promises for a lease whose real TTL is unknown. */
 const UNKNOWN_TTL_MS = 24 * 3_600_000
@@ -10,7 +9,7 @@ const UNKNOWN_TTL_MS = 24 * 3_600_000
 interface StandbyRecord {
   /** The sites that it was pointed at, and the clusters that have run there since. */
   readonly sites: Set<string>
-  readonly sources: Set<Cluster>
+  readonly sources: Set<ClusterView>
   /** Its last complete state. Every later state must continue from it. */
   kept: State | undefined
   /** The revision of its last full copy. Later changes were replayed. */
@@ -25,15 +24,15 @@ interface StandbyRecord {
 
 /** Checks that a standby holds a prefix of its source's history, or has stopped for a valid reason. */
 export class StandbyChecks {
-  readonly #world: RecoveryWorld
-  readonly #standbys = new Map<Cluster, StandbyRecord>()
+  readonly #world: RecoveryView
+  readonly #standbys = new Map<ClusterView, StandbyRecord>()
 
-  constructor(world: RecoveryWorld) {
+  constructor(world: RecoveryView) {
     this.#world = world
   }
 
   /** The operator is about to point a standby at a site. */
-  follows(standby: Cluster, site: string, mayDiscard: boolean): void {
+  follows(standby: ClusterView, site: string, mayDiscard: boolean): void {
     const known = this.#standbys.get(standby) ?? {
       sites: new Set(),
       sources: new Set(),
@@ -51,13 +50,13 @@ export class StandbyChecks {
   }
 
   /** A cluster has started, possibly replacing a source. */
-  started(cluster: Cluster): void {
+  started(cluster: ClusterView): void {
     for (const { sites, sources } of this.#standbys.values())
       if (sites.has(cluster.site)) sources.add(cluster)
   }
 
   /** Checks an applied entry. Returns the source history that it replayed part of, if any. */
-  stepped(standby: Cluster, before: Step, after: Step): State['replayed'] {
+  stepped(standby: ClusterView, before: Step, after: Step): State['replayed'] {
     const { following } = after.archiveAndStandby
     if (following === undefined) return undefined
     const known = this.#standbys.get(standby)!
@@ -105,7 +104,7 @@ export class StandbyChecks {
     return isCopy ? undefined : { from: source.history, prefix }
   }
 
-  #checkTtls(standby: Cluster, source: Cluster, { copiedAt }: StandbyRecord, state: State): void {
+  #checkTtls(standby: ClusterView, source: ClusterView, { copiedAt }: StandbyRecord, state: State): void {
     for (const { text, lease, modRevision } of state.keys) {
       const real = lease === 0n ? undefined : source.history.at(state.revision)[0]?.leases?.get(lease)
       if (real === undefined) continue
@@ -123,9 +122,9 @@ export class StandbyChecks {
    * otherwise.
    */
   #stopped(
-    standby: Cluster,
+    standby: ClusterView,
     { sources, kept, sinceMs, lacksIdentity }: StandbyRecord,
-    continuing: readonly Cluster[],
+    continuing: readonly ClusterView[],
   ): void {
     const inOrder = [...sources]
     const isReplaced = inOrder.some((source, i) => i > 0 && !this.#isSuccessor(source, inOrder[i - 1]!))
@@ -150,9 +149,9 @@ export class StandbyChecks {
    * True if a cluster can prove that it continues another. A backup of a standby on an older release does not record
    * its source.
    */
-  #isSuccessor(cluster: Cluster, other: Cluster): boolean {
+  #isSuccessor(cluster: ClusterView, other: ClusterView): boolean {
     const older = [...this.#standbys.keys()].filter(({ plan }) => plan.upgrades.size > 0)
-    const isBetween = (standby: Cluster): boolean =>
+    const isBetween = (standby: ClusterView): boolean =>
       cluster.descendsFrom(standby) && !other.descendsFrom(standby)
     return cluster.descendsFrom(other) && !older.some(isBetween)
   }
@@ -160,7 +159,7 @@ export class StandbyChecks {
   /**
    * Describes what a standby is still missing. Returns undefined if it is up to date, has stopped, or has no source.
    */
-  lag(standby: Cluster): string | undefined {
+  lag(standby: ClusterView): string | undefined {
     const step = standby.step!
     const { following } = step.archiveAndStandby
     const source = following && this.#world.clusterAt(following.source)
