@@ -16,13 +16,20 @@ import {
 import type { Standing } from '../replica/replica.ts'
 import { type ClusterToJoin, clusterToJoin, type DirectoryIdentity } from '../storage/identity.ts'
 import { memberChange, type MemberChangeRequest, type MembersResponse } from '../wire/members.ts'
+import {
+  discoveryAction,
+  type EmptyDirectory,
+  type FoundingFacts,
+  hasMajorityWithout,
+  isInPlace,
+  mayFound,
+  membershipAction,
+  type MembershipFacts,
+} from './join-rules.ts'
 
 /** The timeout of a request, in election timeouts. A membership change may have to wait for an earlier one. */
 const LOOKUP_TIMEOUTS = 2
 const CHANGE_TIMEOUTS = 5
-
-/** How long an empty founder that is connected to the leader waits for the other founders, in election timeouts. */
-const FORMATION_TIMEOUTS = 5
 
 /** The interval between attempts, in milliseconds. */
 const RETRY_MS = 500
@@ -32,6 +39,14 @@ const SLOW_RETRY_MS = 5000
 
 /** How long a node with only `--join` tries to reach the cluster, which may be electing a leader, in milliseconds. */
 const DISCOVERY_TIMEOUT_MS = 30_000
+
+const OTHER_CLUSTER =
+  "this node's data belongs to a different cluster than the one at --join. If that one was recovered, " +
+  'restored or installed anew, stop this node, move its data directory away, and start it again'
+
+const STALE_LEADER =
+  'the leader at --join lacks membership changes that this node knows of. Unless it is about to step down, ' +
+  'its nodes run on older copies of their data directories: stop them, and see `balsa help recover`'
 
 const LIST = Object.freeze({ changes: [], force: false })
 
@@ -54,7 +69,7 @@ export interface JoiningNode {
 
 /** What one attempt to join passes on to the next. */
 interface JoinProgress {
-  mustAdd: boolean
+  isNew: boolean
   awaitsVote: boolean
   /** When this empty node first saw that the cluster runs without it. */
   leftOutSince?: number
@@ -62,7 +77,7 @@ interface JoinProgress {
 
 /**
  * Makes a node with `--join` a member: it finds the cluster, and asks to become a learner and then a voter. It only
- * asks. The leader decides what is safe; see `MemberChanges`.
+ * asks. The leader decides what is safe; see `MemberChanges`. The rules for what to ask are in `join-rules.ts`.
  */
 export class Joiner {
   readonly #config: NodeConfig
@@ -88,21 +103,26 @@ export class Joiner {
    * @throws ConfigurationError if, for such a node, the address does not belong to a cluster
    */
   readonly findCluster = async (unused?: DirectoryIdentity): Promise<ClusterToJoin | undefined> => {
-    const { bootstrap, isFounder } = this.#config
+    const { bootstrap, isFounder = false } = this.#config
     const deadline = this.#deps.clock.now() + DISCOVERY_TIMEOUT_MS
-    // A founder's directory was created while founding was allowed, and may finish the job.
-    const mayFound = unused === undefined ? bootstrap && isFounder === true : unused.joined === undefined
+    const founding: FoundingFacts = { bootstrap, isFounder, directory: unused ? purposeOf(unused) : 'new' }
     for (;;) {
-      const mayExist = mayFound && unused === undefined ? this.#findTraces() : undefined
+      const mayExist = unused === undefined && mayFound(founding) ? this.#findTraces() : undefined
       const found = await this.#lookUp()
       if (!(found instanceof Error)) return clusterToJoin(found)
       const traces = await mayExist
-      if (mayFound && traces === undefined && !this.#hasSeenCluster && !this.#stopped) return undefined
-      const isTransient = found instanceof UnavailableError || isRateLimited(found)
-      const givesUp = !foundsOrJoins(this.#config) && (!isTransient || this.#deps.clock.now() >= deadline)
-      if (givesUp || this.#stopped) {
+      const isOverdue = this.#deps.clock.now() >= deadline
+      const action = discoveryAction({
+        ...founding,
+        foundsOrJoins: foundsOrJoins(this.#config),
+        clusterMayExist: traces !== undefined || this.#hasSeenCluster,
+        failure: !isTransient(found) ? 'permanent' : isOverdue ? 'overdue' : 'transient',
+        isStopped: this.#stopped,
+      })
+      if (action === 'found') return undefined
+      if (action === 'give up') {
         const message = `Cannot join the cluster: ${found.message}. Check --join, or try again later.`
-        throw new (isTransient ? NotReadyError : ConfigurationError)(message, { cause: found })
+        throw new (isTransient(found) ? NotReadyError : ConfigurationError)(message, { cause: found })
       }
       const refusal = traces ?? (isFounder && !bootstrap ? '--bootstrap is off' : undefined)
       const note = refusal === undefined ? '' : `, and this node will not found a new one: ${refusal}`
@@ -116,7 +136,7 @@ export class Joiner {
     const found = await this.#lookUp()
     if (found instanceof Error) return found.message
     // A leader that has just lost its majority with this node responds until its election timeout.
-    return hasMajorityWithout(this.#config.id, found)
+    return hasMajorityWithout(this.#config.id, found.members)
       ? undefined
       : 'too few voters are connected to the leader'
   }
@@ -140,10 +160,10 @@ export class Joiner {
    * @throws ConfigurationError if the node cannot join. With self-repair, it keeps trying instead.
    */
   async join(node: JoiningNode): Promise<'restart' | undefined> {
-    const { electionMs, removeAfterMs, selfRepair } = this.#config
+    const { electionMs, joinAs, removeAfterMs, selfRepair } = this.#config
     const { clock } = this.#deps
-    const isNew = node.standing().isEmpty && node.standing().identity.joined !== undefined
-    const attempt: JoinProgress = { mustAdd: isNew, awaitsVote: false }
+    const isNew = directoryOf(node.standing()) === 'joining'
+    const attempt: JoinProgress = { isNew, awaitsVote: false }
     if (!isNew) {
       // The configured member may be gone by now, or belong to a cluster that this node has left.
       if (!foundsOrJoins(this.#config))
@@ -154,7 +174,7 @@ export class Joiner {
     let outsideSince = -Infinity
     for (; !this.#stopped && !node.standing().isStopping; await this.#sleep()) {
       if (clock.now() - outsideSince < removeAfterMs) {
-        if (this.#isInPlace(node.standing())) outsideSince = clock.now()
+        if (isInPlace(node.standing(), joinAs)) outsideSince = clock.now()
         continue
       }
       try {
@@ -166,10 +186,10 @@ export class Joiner {
         outsideSince = clock.now()
       } catch (error) {
         const { message } = error as Error
-        const isTransient = error instanceof UnavailableError || isRateLimited(error)
-        if (!isTransient && !selfRepair) throw new ConfigurationError(message, { cause: error })
-        this.#log(isTransient ? 'info' : 'warn', `this node is not a ${this.#config.joinAs} yet`, message)
-        if (!isTransient) await this.#sleep(SLOW_RETRY_MS)
+        const needsOperator = !isTransient(error)
+        if (needsOperator && !selfRepair) throw new ConfigurationError(message, { cause: error })
+        this.#log(needsOperator ? 'warn' : 'info', `this node is not a ${joinAs} yet`, message)
+        if (needsOperator) await this.#sleep(SLOW_RETRY_MS)
         // This node cannot know that it was removed, but another one can, so rotate the endpoints.
         const [tried, ...others] = this.#endpoints
         this.#endpoints = [...others, tried!]
@@ -182,65 +202,75 @@ export class Joiner {
     this.#stopped = true
   }
 
-  #isInPlace({ hasLeader, role }: Standing): boolean {
-    return hasLeader && (role === 'voter' || role === this.#config.joinAs)
+  async #attempt(node: JoiningNode, attempt: JoinProgress): Promise<'done' | 'restart' | 'waiting'> {
+    const { electionMs, selfRepair } = this.#config
+    const { clock } = this.#deps
+    const cluster = foundsOrJoins(this.#config) ? await this.#lookUp() : await this.#request([])
+    // A node without a leader already says so, and so does a founder that waits for the others.
+    if (cluster instanceof UnavailableError) return 'waiting'
+    if (cluster instanceof Error) throw cluster
+    const standing = node.standing()
+    let own = this.#ownIn(cluster)
+    const action = membershipAction({
+      selfRepair,
+      foundsOrJoins: foundsOrJoins(this.#config),
+      directory: directoryOf(standing),
+      cluster: compareCluster(cluster, standing),
+      isConnected: own?.connected ?? false,
+      hasLeader: standing.hasLeader,
+      isNew: attempt.isNew,
+    })
+    switch (action.type) {
+      case 'restart':
+        attempt.leftOutSince ??= clock.now()
+        return clock.now() - attempt.leftOutSince > action.afterTimeouts * electionMs ? 'restart' : 'waiting'
+      case 'refuse':
+        throw action.cause === 'stale leader' ? new UnavailableError(STALE_LEADER) : new Error(OTHER_CLUSTER)
+      case 'request':
+        own = await this.#becomeLearner(node, cluster, action.change)
+        attempt.isNew = false
+        break
+      case 'stay':
+        break
+    }
+    await this.#becomeVoterIfWanted(own, attempt)
+    return 'done'
   }
 
-  async #attempt(node: JoiningNode, attempt: JoinProgress): Promise<'done' | 'restart' | 'waiting'> {
-    const { advertise, electionMs, id, joinAs, peerAdvertise, selfRepair } = this.#config
-    const { clock, logger } = this.#deps
-    const cluster = foundsOrJoins(this.#config) ? await this.#lookUp() : await this.#request([])
-    const { configurationIndex, hasLeader, identity, isEmpty, lineage } = node.standing()
-    if (cluster instanceof Error) {
-      // A node without a leader already says so, and so does a founder that waits for the others.
-      if (cluster instanceof UnavailableError) return 'waiting'
-      throw cluster
-    }
-    const ownIn = ({ members }: MembersResponse): Member | undefined => members.find((each) => each.id === id)
-    let own = ownIn(cluster)
-    const isSameCluster = Buffer.compare(cluster.clusterId, identity.clusterId) === 0
-    if (isEmpty && foundsOrJoins(this.#config) && (!isSameCluster || identity.joined === undefined)) {
-      // The cluster may have only just formed. A founder that restarts to join it gives up its place as a voter.
-      const graceMs = isSameCluster && own?.connected ? FORMATION_TIMEOUTS * electionMs : 0
-      attempt.leftOutSince ??= clock.now()
-      return clock.now() - attempt.leftOutSince > graceMs ? 'restart' : 'waiting'
-    }
-    if (!isSameCluster || lineage.compare(cluster.lineage) === 'different') {
-      throw new Error(
-        "this node's data belongs to a different cluster than the one at --join. If that one was recovered, " +
-          'restored or installed anew, stop this node, move its data directory away, and start it again',
-      )
-    }
-    // Every leader has all committed entries. Joining this one would overwrite what may be their only copy.
-    if ((cluster.configurationIndex ?? Infinity) < configurationIndex) {
-      throw new UnavailableError(
-        'the leader at --join lacks membership changes that this node knows of. Unless it is about to step down, ' +
-          'its nodes run on older copies of their data directories: stop them, and see `balsa help recover`',
-      )
-    }
-    if (selfRepair ? !(own?.connected && hasLeader) : attempt.mustAdd) {
-      // It must reach the leader, which may have joined after this directory was last used.
-      const addresses = cluster.members.filter(({ peerAddress }) => peerAddress !== '')
-      node.learnMembers({ index: cluster.configurationIndex ?? 0, addresses })
-      const change = memberChange(selfRepair ? 'join' : 'learner', id, {
-        incarnation: identity.incarnation,
-        featureLevel: node.featureLevel,
-        peerAddress: withPort(peerAdvertise, node.peerAddress),
-        clientAddress: withPort(advertise, node.clientAddress),
-      })
-      own = ownIn(await this.#request([change]))
-      attempt.mustAdd = false
-      if (own?.voter === false && !own.connected)
-        this.#log('info', 'this node has joined the cluster as a learner')
-    }
+  async #becomeLearner(
+    node: JoiningNode,
+    cluster: MembersResponse,
+    action: 'join' | 'learner',
+  ): Promise<Member | undefined> {
+    const { advertise, id, peerAdvertise } = this.#config
+    // It must reach the leader, which may have joined after this directory was last used.
+    const addresses = cluster.members.filter(({ peerAddress }) => peerAddress !== '')
+    node.learnMembers({ index: cluster.configurationIndex ?? 0, addresses })
+    const change = memberChange(action, id, {
+      incarnation: node.standing().identity.incarnation,
+      featureLevel: node.featureLevel,
+      peerAddress: withPort(peerAdvertise, node.peerAddress),
+      clientAddress: withPort(advertise, node.clientAddress),
+    })
+    const own = this.#ownIn(await this.#request([change]))
+    if (own?.voter === false && !own.connected)
+      this.#log('info', 'this node has joined the cluster as a learner')
+    return own
+  }
+
+  async #becomeVoterIfWanted(own: Member | undefined, attempt: JoinProgress): Promise<void> {
+    const { id, joinAs } = this.#config
     if (joinAs === 'voter' && !own?.voter) {
       // The promotion may succeed although its response is lost, and then the next attempt reports it.
       attempt.awaitsVote = true
-      own = ownIn(await this.#request([memberChange('voter', id)]))
+      own = this.#ownIn(await this.#request([memberChange('voter', id)]))
     }
-    if (attempt.awaitsVote && own?.voter) logger.info('this node is now a voter')
+    if (attempt.awaitsVote && own?.voter) this.#deps.logger.info('this node is now a voter')
     attempt.awaitsVote = false
-    return 'done'
+  }
+
+  #ownIn({ members }: MembersResponse): Member | undefined {
+    return members.find(({ id }) => id === this.#config.id)
   }
 
   /** Asks all endpoints concurrently, since some may be silent. Resolves to the first response, or to an error. */
@@ -301,9 +331,22 @@ export class Joiner {
   }
 }
 
-function hasMajorityWithout(self: string, { members }: MembersResponse): boolean {
-  const voters = members.filter(({ voter }) => voter)
-  return 2 * voters.filter(({ id, connected }) => connected && id !== self).length > voters.length
+function purposeOf({ joined }: DirectoryIdentity): EmptyDirectory {
+  return joined === undefined ? 'founding' : 'joining'
+}
+
+function directoryOf({ identity, isEmpty }: Standing): MembershipFacts['directory'] {
+  return isEmpty ? purposeOf(identity) : 'used'
+}
+
+function compareCluster(cluster: MembersResponse, own: Standing): MembershipFacts['cluster'] {
+  if (Buffer.compare(cluster.clusterId, own.identity.clusterId) !== 0) return 'other id'
+  if (own.lineage.compare(cluster.lineage) === 'different') return 'other lineage'
+  return (cluster.configurationIndex ?? Infinity) < own.configurationIndex ? 'stale' : 'same'
+}
+
+function isTransient(error: unknown): boolean {
+  return error instanceof UnavailableError || isRateLimited(error)
 }
 
 /** Adds the remedy to a refusal that needs an operator. */

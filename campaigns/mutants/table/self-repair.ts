@@ -7,9 +7,9 @@ export const SELF_REPAIR: readonly Mutant[] = [
     mistake: 'Empty founders found a second cluster although --bootstrap is off',
     edits: [
       {
-        file: 'src/server/joiner.ts',
-        find: 'bootstrap && isFounder === true',
-        replace: 'isFounder === true',
+        file: 'src/server/join-rules.ts',
+        find: 'bootstrap && isFounder',
+        replace: 'isFounder',
       },
     ],
     caughtBy: selfRepair(200, ['wipe', 'absence', 'crash-all']),
