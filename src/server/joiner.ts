@@ -7,6 +7,7 @@ import { localAddressOf, withPort } from '../config/address.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
 import {
   ConfigurationError,
+  diagnosisOf,
   isRateLimited,
   NotReadyError,
   PermissionDeniedError,
@@ -355,8 +356,7 @@ function withRemedy(error: Error, id: string): Error {
     const remedy = 'Restart this node with BALSA_USER or BALSA_TOKEN for a user with the root role'
     return new Error(`${error.message}. ${remedy}, or pass its login to startNode()`, { cause: error })
   }
-  // The wording of releases without self-repair.
-  if (!error.message.includes('"join" is not a change of members')) return error
+  if (diagnosisOf(error) !== 'JOIN_UNSUPPORTED') return error
   const remedy = `transfer leadership to an upgraded node or, for a new disk, run: balsa members replace ${id}`
   return new Error(`the leader's release does not support self-repair: ${remedy}`, { cause: error })
 }

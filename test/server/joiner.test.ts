@@ -117,7 +117,7 @@ describe('Joiner', () => {
   it('explains what to do if the leader predates self-repair', async () => {
     const fixture = new Fixture()
     fixture.change = (_action, endpoint) => {
-      throw new InvalidArgumentError(`${endpoint}: "join" is not a change of members`)
+      throw new InvalidArgumentError(`${endpoint}: unknown action`, { diagnosis: 'JOIN_UNSUPPORTED' })
     }
     fixture.join()
     await fixture.clock.settle()
