@@ -9,7 +9,7 @@ export const SELF_REPAIR: readonly Mutant[] = [
       {
         file: 'src/server/join-rules.ts',
         find: 'bootstrap && isFounder',
-        replace: 'isFounder',
+        replace: '(bootstrap || true) && isFounder',
       },
     ],
     caughtBy: selfRepair(200, ['wipe', 'absence', 'crash-all']),
