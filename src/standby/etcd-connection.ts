@@ -17,6 +17,7 @@ import { splitAddress } from '../rpc/dialed-connection.ts'
 import type { SourceAccess } from './source.ts'
 import { loadPackage } from '../resources/load-package.ts'
 import { status } from '../rpc/status.ts'
+import type { StreamStatus } from '../rpc/message-stream.ts'
 
 /** The default timeout for a call, in milliseconds. */
 const DEFAULT_TIMEOUT_MS = 8000
@@ -168,7 +169,7 @@ export class EtcdConnection {
 
   /** Different etcd errors share a status code, so their exact text is part of etcd's API. */
   #translateError(cause: ServiceError): Error {
-    const { code, details } = cause
+    const { code, details }: StreamStatus = cause
     const message = `${this.#address}: ${details || cause.message}`.replace(/\.? Resolution note: $/, '')
     if (details === errors.compacted.message) return new CompactedError(message)
     if (

@@ -92,8 +92,9 @@ function libraryCall(use: (client: BalsaClient) => Promise<unknown>): Call {
 
 async function watchPut(client: BalsaClient): Promise<void> {
   const { revision } = await client.put('watched', '')
-  for await (const _ of client.watch({ prefix: 'watched' }, { fromRevision: revision })) {
-    if ((await client.put('watched', '')).revision > revision + 1) break
+  for await (const change of client.watch({ prefix: 'watched' }, { fromRevision: revision })) {
+    if (change.revision > revision) break
+    await client.put('watched', '')
   }
 }
 

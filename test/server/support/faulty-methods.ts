@@ -50,7 +50,8 @@ export class FaultyMethods implements Disposable {
         if (typeof value === 'function' && String(value).startsWith('class')) classes.add(value)
     }
     for (const { name, prototype } of classes)
-      for (const [key, { value }] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
+      for (const [key, descriptor] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
+        const value = descriptor.value as AnyMethod | undefined
         if (typeof value !== 'function' || key === 'constructor' || except.test(`${name}.${key}`)) continue
         prototype[key] = faults.#wrapped(`${name}.${key}`, value)
         faults.#restores.push(() => (prototype[key] = value))
