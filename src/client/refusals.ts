@@ -3,6 +3,7 @@ import { BalsaError, InvalidArgumentError, PermissionDeniedError, Unauthenticate
 import type { StreamStatus } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
 import type { Addresses } from './dispatch/endpoints.ts'
+import { levelHeld, toError } from '../wire/error-detail.ts'
 
 /** The endpoint does not have the method, though another node may. */
 export class UnknownMethodError extends InvalidArgumentError {}
@@ -95,4 +96,9 @@ export class Refusals {
     const allRefused = configured.every((address) => this.#refusals.has(address))
     return allRefused && this.#clock.now() - this.#since >= graceMs ? this.any : undefined
   }
+}
+
+/** The error that a leader would return, for a command that checks the feature level before it sends anything. */
+export function levelHeldError(level: number, holders: readonly string[]): BalsaError {
+  return toError(levelHeld(level, holders), { write: false })
 }

@@ -6,7 +6,6 @@ import { formatDuration } from '../../../format.ts'
 import { archiveOf, isArchiveFailing } from '../../../health/progress.ts'
 import { describeArchive, summaryOf } from '../../../health/summaries.ts'
 import { ENCRYPTION_LEVEL } from '../../../backup/encryption.ts'
-import { levelHeld, toError } from '../../../wire/error-detail.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import {
@@ -19,6 +18,7 @@ import { durationOption } from '../../input/option-values.ts'
 import { type Call, printResult, withClient } from '../../with-client.ts'
 import { addArchiveReadCommands } from './archive-read.ts'
 import { checkName } from '../../mistakes.ts'
+import { levelHeldError } from '../../../client/refusals.ts'
 
 /**
  * Default timeout in milliseconds. Longer than the leader's own timeout for an unresponsive target, so that the
@@ -125,7 +125,7 @@ async function requireEncryptionLevel({ client, options }: Call): Promise<void> 
   const holders = status.nodes.flatMap(({ id, maxFeatureLevel = Infinity }) =>
     maxFeatureLevel < ENCRYPTION_LEVEL ? (id ?? []) : [],
   )
-  if (holders.length > 0) throw toError(levelHeld(ENCRYPTION_LEVEL, holders), { write: false })
+  if (holders.length > 0) throw levelHeldError(ENCRYPTION_LEVEL, holders)
   throw new UnavailableError(
     `an encrypted archive requires feature level ${ENCRYPTION_LEVEL}, but the cluster is at level ${level}: ` +
       'a node runs an older release, or has not been reachable since its upgrade. Nothing was changed',
