@@ -155,7 +155,12 @@ export class LeadershipTransfer {
     const { members, peers } = this.#deps
     if (to !== undefined && members.contactOf(to) === undefined)
       throw new InvalidArgumentError(`unknown node ${to}: the members are ${members.ids.join(', ')}`)
-    const candidates = peers().filter(({ id }) => (to ?? id) === id)
+    const { learners } = members.configuration
+    if (to !== undefined && learners.includes(to))
+      throw new UnavailableError(
+        `${to} is a learner and cannot lead: first run \`balsa members promote ${to}\``,
+      )
+    const candidates = peers().filter(({ id }) => (to ?? id) === id && !learners.includes(id))
     const ready = candidates.filter(
       ({ connected, features }) => connected && features.includes(TRANSFER_FEATURE),
     )
@@ -166,7 +171,8 @@ export class LeadershipTransfer {
         `${outdated.id} runs an older release that does not support leadership transfer`,
         { diagnosis: 'OLDER_RELEASE' },
       )
-    const subject = to === undefined ? 'no other node is' : `${to} is not`
+    const kind = learners.length > 0 ? 'voter' : 'node'
+    const subject = to === undefined ? `no other ${kind} is` : `${to} is not`
     throw new UnavailableError(`${members.self} is the leader, and ${subject} connected to it`)
   }
 }

@@ -11,6 +11,7 @@ import { ManualClock, Outcome } from '../../support/manual-clock.ts'
 const ELECTION_MS = 1000
 const LEADING: RoleStatus = { role: 'leader', term: 3, leader: 'n1' }
 const DEPOSED: RoleStatus = { role: 'follower', term: 4, leader: undefined }
+const LEARNER = 'reader'
 
 /** Node n1 of three, with a core that only records its inputs. */
 class Fixture {
@@ -18,6 +19,7 @@ class Fixture {
   readonly inputs: Input[] = []
   readonly driver = { status: LEADING, waiting: 0, input: (input: Input) => void this.inputs.push(input) }
   readonly leadership: LeadershipTransfer
+  readonly lowOnDisk = new Set<string>()
   #peers: PeerView[]
 
   constructor(...ids: string[]) {
@@ -31,13 +33,15 @@ class Fixture {
       featureLevel: 0,
       diskBytes: 0,
     }))
+    const voters = ['n1', ...ids.filter((id) => id !== LEARNER)]
+    const learners = ids.filter((id) => id === LEARNER)
     this.leadership = new LeadershipTransfer({
       driver: this.driver,
-      members: new Members('n1', configurationOf(['n1', ...ids]), addresses),
+      members: new Members('n1', { ...configurationOf(voters), learners }, addresses),
       peers: () => this.#peers,
       clock: this.clock,
       electionMs: ELECTION_MS,
-      impairmentOf: () => undefined,
+      impairmentOf: (id) => (this.lowOnDisk.has(id) ? 'lowDisk' : undefined),
       priority: 1,
       logger: { warn() {} },
     })
@@ -74,6 +78,23 @@ describe('a leadership transfer', () => {
     fixture.alter('n4', { features: [] })
     void fixture.leadership.transferTo().catch(() => {})
     assert.deepEqual(fixture.inputs, [{ type: 'transferLeadership', to: ['n2', 'n5'] }])
+  })
+
+  it('never waits for a learner to take over', async () => {
+    const [impaired, alone] = [new Fixture('n2', LEARNER), new Fixture(LEARNER)]
+    impaired.lowOnDisk.add('n2')
+    for (const [fixture, to, message] of [
+      [impaired, undefined, /n2 is low on disk space/],
+      [impaired, LEARNER, /balsa members promote reader/],
+      [alone, undefined, /no other voter is connected/],
+    ] as const) {
+      const transfer = new Outcome(fixture.leadership.transferTo(to))
+      await fixture.clock.settle()
+      assert.match(transfer.error?.message ?? 'still waiting', message)
+    }
+    const drained = new Outcome(alone.leadership.drain())
+    await alone.clock.settle()
+    assert.equal(drained.settled, true)
   })
 
   it('is already complete if the target is the leader', async () => {
