@@ -10,9 +10,9 @@ import { layoutCluster } from '../../src/cli/cluster/layout.ts'
 import { fullNameOf } from '../../src/cli/examples.ts'
 import { COMMANDS } from '../../src/cli/program.ts'
 import { addCommands, newProgram } from '../../src/cli/run.ts'
-import type { Member } from '../../src/index.ts'
+import { type Member, UnavailableError } from '../../src/index.ts'
 import { IdentityProvider } from '../support/identity-provider.ts'
-import { allFeatures, startLiveNode } from '../support/live-cluster.ts'
+import { allFeatures, LiveCluster, startLiveNode } from '../support/live-cluster.ts'
 import { reservePorts } from '../support/ports.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
@@ -297,6 +297,30 @@ describe('the commands that change something', () => {
     }
     assert.equal((await members('update', 'n2', '--client-address', n2.clientAddress)).exitCode, 0)
     await check(MEMBERS, n1.clientAddress, { UNUSED, OTHER, N1: n1.clientAddress })
+  })
+
+  it("change the leader's own peer address, although that may cause an election", async () => {
+    await using cluster = await LiveCluster.start(temporaryDirectory(), 3, 'moved')
+    await allFeatures(cluster.nodes)
+    const { id, peerAddress } = (await cluster.client.members()).find(({ leader }) => leader)!
+    const address = peerAddress.replace('127.0.0.1', 'localhost')
+    const { exitCode, errors, text } = await balsa(
+      ...['members', 'update', id, '--peer-address', address],
+      ...['--endpoints', cluster.addresses.join()],
+    )
+    assert.equal(exitCode, 0, errors)
+    assert.ok(text.includes(address), text)
+  })
+
+  it('say why a replaced member does not regain its vote', async () => {
+    let calls = 0
+    const changeMembers = (): Promise<Member[]> =>
+      ++calls === 1 || calls > 6
+        ? Promise.resolve([])
+        : Promise.reject(new UnavailableError('n2 needs 512 MiB'))
+    const world = fakeWorld({ methods: { changeMembers } })
+    assert.equal(await world.run('members', 'replace', 'n2'), 0)
+    assert.equal(world.stderr.text.match(/waiting to promote n2: n2 needs 512 MiB/g)?.length, 1)
   })
 
   for (const [line, calls] of CALLS) {

@@ -12,6 +12,9 @@ import { warn } from '../../mistakes.ts'
 /** Interval between attempts to promote a learner, in milliseconds. */
 const RETRY_MS = 500
 
+/** The reason why a promotion waits is printed after this many attempts, and then at this interval. */
+const REPORT_ATTEMPTS = Object.freeze({ first: 4, every: 60 })
+
 const FORCE_OPTION = ['--force', 'skip the safety checks'] as const
 
 interface Flags {
@@ -50,7 +53,7 @@ export function addMembers(program: Command, invocation: Invocation): void {
         }
         if (name === 'update' && !flags.peerAddress && !flags.clientAddress)
           await warn(invocation.context, 'nothing to update: pass --peer-address or --client-address')
-        const members = await call.client.changeMembers([requested], options)
+        const members = await changeMember(call, requested, options)
         return printMembers(
           call,
           requested.action === 'replace' && !flags.learner
@@ -108,17 +111,34 @@ async function isMember({ client, options: { timeoutMs } }: Call, id: string): P
   return members.some((member) => member.id === id)
 }
 
-/** Promotes a learner as soon as it has caught up. */
+/** The followers reconnect if the leader's address changes, and may elect another. An update is safe to repeat. */
+async function changeMember(
+  { client }: Call,
+  change: MemberChange,
+  options: ChangeOptions,
+): Promise<readonly Member[]> {
+  try {
+    return await client.changeMembers([change], options)
+  } catch (error) {
+    if (change.action !== 'update' || !(error instanceof UnavailableError && error.outcomeUnknown))
+      throw error
+    return client.changeMembers([change], options)
+  }
+}
+
+/** Promotes a learner as soon as it is fit to vote. That needs an operator if it lacks memory or disk space. */
 async function promoteWhenReady(
   call: Call,
   id: string,
   { timeoutMs }: ChangeOptions,
 ): Promise<readonly Member[]> {
-  for (;;) {
+  for (let attempt = 1; ; attempt++) {
     try {
       return await call.client.changeMembers([{ action: 'voter', id }], { timeoutMs })
     } catch (error) {
       if (!(error instanceof UnavailableError) || call.options.signal?.aborted) throw error
+      if (attempt % REPORT_ATTEMPTS.every === REPORT_ATTEMPTS.first)
+        await warn(call.invocation.context, `waiting to promote ${id}: ${error.message}`)
       await sleep(RETRY_MS)
     }
   }
