@@ -5,7 +5,7 @@ import { comparePositions, type Delivery, type WatchPosition } from './pass.ts'
 /** Smaller deliveries of whole revisions are not counted. The limits of each stream cover them. */
 const MIN_COUNTED_BYTES = 32 * KIB
 
-/** A watcher that holds nothing never waits for a delivery up to this size. */
+/** A watcher never waits while it holds no more than this, including the next delivery. */
 const SMALL_BYTES = 512 * KIB
 
 /** How often the streams are checked while watchers wait, in milliseconds. */
@@ -73,10 +73,9 @@ export class WatchBudget<Watcher extends Member> {
     const { output } = watcher.sink
     if (this.#bytes < this.#maxBytes || output === undefined) return true
     if (this.#timer === undefined) this.#settleAll()
-    if (this.#bytes < this.#maxBytes) return true
+    if (this.#bytes < this.#maxBytes || this.#isSmall(watcher, delivery)) return true
     const held = this.#accounts.get(watcher)?.held
-    if (held === undefined) return delivery.bytes <= SMALL_BYTES
-    if (!output.isBuffering) return false
+    if (held === undefined || !output.isBuffering) return false
     if (this.#overdrawn !== undefined) return this.#overdrawn === watcher
     return this.#overdraftBytes === 0 || held.some(({ share }) => share.isOverdraft)
   }
@@ -86,7 +85,8 @@ export class WatchBudget<Watcher extends Member> {
     const output = watcher.sink.output!
     let share = this.#shares.get(messages)
     if (share === undefined) {
-      const isOverdraft = this.#bytes >= this.#maxBytes && output.isBuffering
+      const isOverdraft =
+        this.#bytes >= this.#maxBytes && output.isBuffering && !this.#isSmall(watcher, delivery)
       this.#shares.set(messages, (share = { bytes: delivery.bytes, isOverdraft, holders: 0 }))
     }
     if (share.isOverdraft) this.#overdrawn ??= watcher
@@ -135,6 +135,12 @@ export class WatchBudget<Watcher extends Member> {
       this.#resume(watcher)
     }
     this.#timer = this.#waiting.size === 0 ? undefined : this.#clock.after(POLL_MS, this.#poll)
+  }
+
+  /** An empty delivery only completes a revision, which lets the buffered events leave. */
+  #isSmall(watcher: Watcher, { bytes }: Delivery): boolean {
+    const held = this.#accounts.get(watcher)?.held ?? []
+    return bytes === 0 || held.reduce((sum, { share }) => sum + share.bytes, bytes) <= SMALL_BYTES
   }
 
   #settleAll(): void {

@@ -10,7 +10,7 @@ import {
 } from '../../src/api/etcd/watch.ts'
 import { concatParts, type OutgoingMessage, sizeOf } from '../../src/rpc/message-framing.ts'
 import { Scheduler } from '../../src/scheduler.ts'
-import { MIB } from '../../src/units.ts'
+import { KIB, MIB } from '../../src/units.ts'
 import { STALL_MS } from '../../src/watch/budget.ts'
 import { Watches } from '../../src/watch/watches.ts'
 import { bytes, Replica } from '../kv/support.ts'
@@ -29,7 +29,7 @@ class Client {
   end: WatchCancellation | 'evicted' | undefined
   readonly #watcher: Watcher
 
-  constructor(node: EtcdNode, from: string, revision: number) {
+  constructor(node: EtcdNode, from: string, revision: number, to: string | undefined) {
     const deps = {
       node,
       method,
@@ -43,7 +43,8 @@ class Client {
     } as unknown as WatcherDeps
     const request = { filters: [], start_revision: String(revision) } as unknown as WatchCreateRequest
     this.#watcher = new Watcher(deps, '0', request, undefined, Infinity)
-    this.#watcher.open({ from: bytes(from), to: undefined }, true, etcdEventFormat(node))
+    const range = { from: bytes(from), to: to === undefined ? undefined : bytes(to) }
+    this.#watcher.open(range, true, etcdEventFormat(node))
   }
 
   send(message: OutgoingMessage): void {
@@ -89,7 +90,7 @@ async function setUp(maxResponseBytes = Infinity) {
     clock,
     state,
     apply,
-    watch: (from: string, revision = DELETION) => new Client(node, from, revision),
+    watch: (from: string, revision = DELETION, to?: string) => new Client(node, from, revision, to),
     deleteAll: () =>
       apply(
         () =>
@@ -124,6 +125,22 @@ describe('the memory of watches', () => {
     await read(clients)
     for (const [i, { responses }] of clients.entries()) assert.deepEqual(responses, [KEYS.slice(i)])
   })
+
+  for (const [name, keys, size] of [
+    ['small events in several steps', ['h1', 'h2', 'h3'], 100 * KIB],
+    ['no further events', ['a'], MIB],
+  ] as const) {
+    it(`completes a large revision for a watcher with ${name}, beside a client that does not read`, async () => {
+      const { state, watch, deleteAll } = await setUp()
+      for (const key of keys) state.put(key, 'v'.repeat(size))
+      // The second step of 4 MiB ends among the keys that follow this one.
+      state.put('h', 'h'.repeat(MIB - 150 * KIB))
+      const revision = DELETION + keys.length + 1
+      const [stalled, other] = [watch('b', revision), watch(keys[0], revision, `${keys.at(-1)}0`)]
+      await deleteAll()
+      assert.deepEqual([stalled.responses.length, other.responses], [1, [keys.join('')]])
+    })
+  }
 
   it('counts shared events once', async () => {
     const { watch, deleteAll } = await setUp()
