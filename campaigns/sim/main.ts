@@ -33,6 +33,7 @@
 // - The leader closes idle sessions that keep too many responses, even those of a deleted user.
 // - An abandoned lease ends within its TTL, two checks and the time of a write, even during a long entry.
 // - Rate limits come with a response budget for one range of a few keys. At the end, no response may still hold it.
+//   The budget of watches then holds only a few events.
 //
 // Low disks do not fill up, and nodes do not run out of memory: only the guards' view of both is simulated.
 //

@@ -51,7 +51,7 @@ import { clientPortOf, environmentOf, peerPortOf, SILENT } from './engine/machin
 import { Callers } from '../../src/requests/callers.ts'
 import { RequestObserver } from '../../src/telemetry/observer.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
-import { TightBudget } from './tight-budget.ts'
+import { TIGHT_WATCH_BYTES, TightBudget } from './tight-budget.ts'
 import type { Caller } from '../../src/rpc/message-stream.ts'
 import type { NodeCondition } from '../../src/replica/health/conditions.ts'
 
@@ -618,6 +618,7 @@ function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): Nod
     clusterName,
     ...(swarm?.features.has('fast-writes') !== false && { writeMode: 'nilext' }),
     memory: swarm?.memory.get(id) ?? Infinity,
+    ...(swarm?.features.has('rate-limits') && { responseBytes: TIGHT_WATCH_BYTES }),
     leaderPriority: plan.priorities.get(id) ?? 1,
     ...(id === swarm?.readReplica && { join, joinAs: 'learner' }),
     heartbeatMs: plan.heartbeatMs,

@@ -7,6 +7,9 @@ const SIZES = Object.freeze({ smallBytes: 64, workingBytes: 128 })
 /** Half of it admits responses, so there is room for one. */
 const LIMIT_BYTES = 2 * SIZES.workingBytes
 
+/** Two or three unread events make other watchers wait. */
+export const TIGHT_WATCH_BYTES = 80
+
 /** A response budget that a few of the simulation's small keys exceed, so that ranges are paged and wait their turn. */
 export class TightBudget extends ResponseBudget {
   readonly #count: (what: string) => void

@@ -52,6 +52,8 @@ interface Account {
 export class WatchBudget<Watcher extends Member> {
   readonly #clock: Clock
   readonly #maxBytes: number
+  readonly #minCountedBytes: number
+  readonly #smallBytes: number
   readonly #resume: (watcher: Watcher) => void
   readonly #accounts = new Map<Watcher, Account>()
   readonly #shares = new WeakMap<object, Share>()
@@ -65,7 +67,15 @@ export class WatchBudget<Watcher extends Member> {
   constructor(clock: Clock, maxBytes: number, resume: (watcher: Watcher) => void) {
     this.#clock = clock
     this.#maxBytes = maxBytes
+    // Only the simulator's budget is small enough to lower these.
+    this.#minCountedBytes = Math.min(MIN_COUNTED_BYTES, maxBytes / 4)
+    this.#smallBytes = Math.min(SMALL_BYTES, maxBytes / 2)
     this.#resume = resume
+  }
+
+  /** True if a delivery is subject to the budget. The parts of a revision add up, however small they are. */
+  counts({ bytes, isPartial }: Delivery): boolean {
+    return bytes >= this.#minCountedBytes || isPartial
   }
 
   /** True if a delivery may be encoded for this watcher. */
@@ -140,7 +150,7 @@ export class WatchBudget<Watcher extends Member> {
   /** An empty delivery only completes a revision, which lets the buffered events leave. */
   #isSmall(watcher: Watcher, { bytes }: Delivery): boolean {
     const held = this.#accounts.get(watcher)?.held ?? []
-    return bytes === 0 || held.reduce((sum, { share }) => sum + share.bytes, bytes) <= SMALL_BYTES
+    return bytes === 0 || held.reduce((sum, { share }) => sum + share.bytes, bytes) <= this.#smallBytes
   }
 
   #settleAll(): void {
@@ -169,9 +179,4 @@ export class WatchBudget<Watcher extends Member> {
     this.#bytes += sign * bytes
     if (isOverdraft) this.#overdraftBytes += sign * bytes
   }
-}
-
-/** True if a delivery is subject to the budget. The parts of a revision add up, however small they are. */
-export function isCounted({ bytes, isPartial }: Delivery): boolean {
-  return bytes >= MIN_COUNTED_BYTES || isPartial
 }

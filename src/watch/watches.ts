@@ -14,7 +14,7 @@ import {
   type Recipients,
   type WatchPosition,
 } from './pass.ts'
-import { isCounted, WatchBudget, type WatchOutput } from './budget.ts'
+import { WatchBudget, type WatchOutput } from './budget.ts'
 import { WatchQuota } from './quota.ts'
 import { NEXT_TURN, type Steps, Task } from './task.ts'
 import { Priority, type Scheduler } from '../scheduler.ts'
@@ -256,7 +256,7 @@ export class Watches {
 
   readonly #recipients: Recipients<Watcher> = {
     admits: (watcher, delivery) =>
-      !isCounted(delivery) || (!watcher.sink.congested && this.#budget.admits(watcher, delivery)),
+      !this.#budget.counts(delivery) || (!watcher.sink.congested && this.#budget.admits(watcher, delivery)),
     deliver: (watcher, messages, delivery) => this.#deliver(watcher, messages, delivery),
   }
 
@@ -271,7 +271,7 @@ export class Watches {
     }
     watcher.told = upTo
     watcher.isIdle = false
-    if (isCounted(delivery) && sink.output !== undefined)
+    if (this.#budget.counts(delivery) && sink.output !== undefined)
       this.#budget.hold(watcher, messages, delivery, () => sendAll(sink, messages))
     else sendAll(sink, messages)
   }
