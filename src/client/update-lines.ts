@@ -26,6 +26,7 @@ export class Place {
   #rechecksLeft = MAX_RECHECKS
   #hasTurn: boolean
   #hasLeft = false
+  #progressBeforeTurn: number | undefined
 
   constructor(lines: Lines, keys: readonly Uint8Array[], clock: Clock) {
     this.#clock = clock
@@ -34,6 +35,7 @@ export class Place {
     this.#hasTurn = earlier.length === 0
     void Promise.all(earlier).then(() => {
       this.#hasTurn = true
+      this.#progressBeforeTurn = this.progressAt
       this.#wake?.()
     })
     const passed = new Promise<void>((resolve) => (this.#pass = resolve))
@@ -56,9 +58,12 @@ export class Place {
     return this.#hasLeft
   }
 
-  /** When one of the lines last moved. */
+  /** When one of the lines last moved ahead of this call. Calls that overtake it must not postpone its timeout. */
   get progressAt(): number {
-    return this.#lines.reduce((at, { progressAt }) => Math.max(at, progressAt), -Infinity)
+    return (
+      this.#progressBeforeTurn ??
+      this.#lines.reduce((at, { progressAt }) => Math.max(at, progressAt), -Infinity)
+    )
   }
 
   /** Resolves when the turn has come, or earlier if the call should check whether it still has to write. */

@@ -1,0 +1,48 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { Entry } from '../../src/client/results.ts'
+import type { Runtime } from '../../src/client/runtime.ts'
+import { type UpdateCall, Updates } from '../../src/client/updates.ts'
+import { sleep } from '../../src/clock.ts'
+import { TimeoutError } from '../../src/errors.ts'
+import { ManualClock, Outcome } from '../support/manual-clock.ts'
+
+/** Returns a function that updates one key, and takes `changeMs` to compute the value. */
+function updaterOn(clock: ManualClock): (changeMs: number) => Promise<unknown> {
+  const updates = new Updates({ clock, random: () => 0.5 } as unknown as Runtime, 5000)
+  let revision = 1
+  const client = {
+    read: () => Promise.resolve({ revision, entries: [{ modRevision: revision }] }),
+    cas(_key: string, { modRevision }: Entry) {
+      const succeeded = modRevision === revision
+      if (succeeded) revision++
+      return Promise.resolve({ succeeded, revision })
+    },
+  } as unknown as UpdateCall['client']
+  const call = { method: 'update', client, keys: ['k'], storeKeys: [Buffer.from('k')] } as const
+  return (changeMs) => updates.run({ ...call, change: () => sleep(clock, changeMs).then(() => ['v']) }, {})
+}
+
+describe('the default timeout of an update', () => {
+  it('does not start over when later calls overtake it', async () => {
+    const clock = new ManualClock()
+    const update = updaterOn(clock)
+    const keepUpdating = async (): Promise<void> => {
+      while (clock.now() < 20_000) await update(50)
+    }
+    const slow = new Outcome(update(1500))
+    const others = Promise.all([keepUpdating(), keepUpdating()])
+    await clock.advance(10_000)
+    assert.ok(slow.error instanceof TimeoutError)
+    await clock.advance(11_000)
+    await others
+  })
+
+  it('starts over while the calls ahead succeed', async () => {
+    const clock = new ManualClock()
+    const update = updaterOn(clock)
+    const all = new Outcome(Promise.all(Array.from({ length: 30 }, () => update(500))))
+    await clock.advance(20_000)
+    assert.equal(all.value?.length, 30)
+  })
+})
