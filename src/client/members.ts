@@ -78,6 +78,8 @@ function checkChange(change: MemberChange): void {
 /** Throws InvalidArgumentError. */
 export function changeRequest(changes: readonly MemberChange[], force: boolean): MembersRequest {
   for (const change of checkArray('changes', changes)) checkChange(change)
+  // The text 'false', as from an environment variable, would override the safety checks.
+  if (force && typeof force !== 'boolean') throw new InvalidArgumentError('`force` must be true or false')
   const wireChanges = changes.map(({ action, id, peerAddress = '', clientAddress = '' }) => ({
     action,
     id,

@@ -27,6 +27,11 @@ describe('arguments', () => {
       /the maximum is 4194304/,
     ],
     ['a key that is a number', () => client.get(5 as never), /string or a Uint8Array, not number/],
+    [
+      'a `force` that is text',
+      () => client.changeMembers([{ action: 'remove', id: 'n2' }], { force: 'false' as never }),
+      /`force` must be true or false/,
+    ],
     ['a key that is null', () => client.delete(null as never), /not null/],
     [
       'a key with half of a surrogate pair',
