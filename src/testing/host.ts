@@ -38,8 +38,6 @@ export interface Failure {
 /** Fast elections, and no free space reserve, since other tests may fill the disk. */
 const DEFAULTS = { heartbeatMs: 30, electionMs: 300, minFreeBytes: 0, warmUp: 'off', logLevel: 'silent' }
 
-const MEMBERSHIP = ['join', 'voters', 'removeAfterMs']
-
 interface Member {
   readonly clients: StablePort
   readonly peers: StablePort
@@ -70,18 +68,12 @@ async function serve(parent: MessagePort, { ids, directory, settings }: HostOpti
       peerAdvertise: member.peers.address,
       peers: Array.from(members, ([each, { peers }]) => `${each}=${peers.address}`).join(','),
     }
-    const reserved = Object.keys(settings).find(
-      (key) => key in managed || MEMBERSHIP.includes(key) || /tls/i.test(key),
-    )
+    const reserved = Object.keys(settings).find((key) => key in managed || key === 'join' || /tls/i.test(key))
     if (reserved !== undefined)
       throw new ConfigurationError(
         `a test cluster manages its own members, directories and addresses, and has no TLS: remove the setting ${reserved}`,
       )
     const { config } = resolveConfig({ flags: { ...DEFAULTS, ...settings, ...managed }, env: {} })
-    if (config.drainMs > 0 || config.stopWaitMs > 0)
-      throw new ConfigurationError(
-        'a test cluster stops its nodes abruptly: remove the settings drainMs and stopWaitMs',
-      )
     const logger = pino({ level: config.logLevel, base: { node: id } }, destination({ dest: 2, sync: true }))
     member.node = await startNode(config, { logger, version })
     member.clients.target = member.node.clientAddress

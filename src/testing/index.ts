@@ -47,6 +47,8 @@ export interface TestNode {
 }
 
 const OPTIONS = new Set<string>(['nodes', 'settings'] satisfies (keyof TestClusterOptions)[])
+/** These only cause a warning, because tests may share their settings with production. */
+const UNUSED_SETTINGS = ['voters', 'removeAfterMs', 'drainMs', 'stopWaitMs']
 const MAX_NODES = 7
 const POLL_MS = 10
 /** How long to wait for a leader, in milliseconds. Generous, because test machines are often overloaded. */
@@ -64,6 +66,10 @@ export async function startTestCluster(options?: TestClusterOptions): Promise<Te
     )
   if (typeof settings !== 'object' || settings === null)
     throw new InvalidArgumentError(`settings must be an object, not ${inspect(settings)}`)
+  for (const name of UNUSED_SETTINGS.filter((each) => settings[each]))
+    process.emitWarning(
+      `${name} has no effect in a Balsa test cluster, which has fixed members and stops them abruptly`,
+    )
 
   const ids = Array.from({ length: nodes }, (_, i) => `n${i + 1}`)
   const host = new HostThread(ids, settings)

@@ -37,6 +37,15 @@ describe('a test cluster', () => {
     assert.equal((await cluster.client().status()).nodes[0]!.featureLevel, 9)
   })
 
+  it('warns about settings that have no effect, and still starts', async (t) => {
+    const { mock } = t.mock.method(process, 'emitWarning', () => {})
+    const settings = { voters: 5, removeAfterMs: 60_000, drainMs: 600_000, stopWaitMs: 600_000 }
+    await using cluster = await startTestCluster({ settings })
+    assert.equal((await cluster.leader()).id, 'n1')
+    const warnings = mock.calls.map((call) => String(call.arguments[0])).join('\n')
+    for (const name of Object.keys(settings)) assert.match(warnings, new RegExp(`${name} has no effect`))
+  })
+
   it('rejects invalid options', async () => {
     for (const [options, message] of [
       [3, /must be an object/],
@@ -45,9 +54,7 @@ describe('a test cluster', () => {
       [{ nodes: '3' }, /not '3'/],
       [{ settings: null }, /settings must be an object/],
       [{ settings: { listen: '127.0.0.1:0' } }, /remove the setting listen/],
-      [{ settings: { voters: 5 } }, /remove the setting voters/],
       [{ settings: { joinAs: 'learner' } }, /needs --join/],
-      [{ settings: { drainMs: 100 } }, /stops its nodes abruptly/],
     ] as const)
       await assert.rejects(startTestCluster(options as TestClusterOptions), {
         code: 'INVALID_ARGUMENT',
