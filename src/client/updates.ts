@@ -1,4 +1,4 @@
-import { InvalidArgumentError, TimeoutError } from '../errors.ts'
+import { InvalidArgumentError, TimeoutError, UnavailableError } from '../errors.ts'
 import {
   type Bytes,
   type CallOptions,
@@ -35,6 +35,9 @@ const MAX_FIRST_CHANGE_MS = 100
 /** A later run that takes longer than this lets the next call go ahead. It may be waiting for that call. */
 const MAX_CHANGE_MS = 1000
 
+/** A call gives up a read ahead of its turn after this long. Under a rate limit, such reads would starve the writes. */
+const MAX_EARLY_READ_MS = 1000
+
 interface UpdateClient {
   read(
     keys: readonly Bytes[],
@@ -57,8 +60,8 @@ export interface UpdateCall {
 type Entries = readonly (Entry | undefined)[]
 
 /**
- * A client's read-modify-write calls. Each runs its function immediately, so one that writes nothing never waits. Those
- * that write take turns if they share a key, because all but one would lose the race.
+ * A client's read-modify-write calls. Each runs its function immediately, so one that writes nothing need not wait.
+ * Those that write take turns if they share a key, because all but one would lose the race.
  */
 export class Updates {
   readonly #runtime: Runtime
@@ -87,18 +90,25 @@ export class Updates {
     const callOptions = (): CallOptions => ({ ...options, timeoutMs: Math.max(1, remainingMs()) })
     let draft: { readonly basis: Entries; readonly values: NewValues } | undefined
     try {
-      for (;;) {
+      for (let isFirst = true; ; isFirst = false) {
         // What is read before the turn has come may be outdated by the calls ahead.
         let mayWrite = place.hasTurn
-        const { revision, entries } = await call.client.read(call.keys, callOptions())
+        const current = await (mayWrite
+          ? call.client.read(call.keys, callOptions())
+          : readEarly(call, callOptions()))
+        if (current === undefined) {
+          await place.wait(call.method, remainingMs, signal)
+          continue
+        }
+        const { revision, entries } = current
         if (draft === undefined || !isUnchanged(draft.basis, entries)) {
-          const timer = clock.after(draft ? MAX_CHANGE_MS : MAX_FIRST_CHANGE_MS, () => place.leave())
+          const timer = clock.after(isFirst ? MAX_FIRST_CHANGE_MS : MAX_CHANGE_MS, () => place.leave())
           const values = await newValues(call, entries).finally(() => timer.cancel())
           if (values === undefined) {
-            if (draft !== undefined && mayWrite) place.finish('unneeded')
+            if (!isFirst && mayWrite) place.finish('unneeded')
             return { revision }
           }
-          if (draft === undefined && place.hasLeft) {
+          if (isFirst && place.hasLeft) {
             place = new Place(this.#lines, call.storeKeys, clock)
             mayWrite &&= place.hasTurn
           }
@@ -124,6 +134,19 @@ export class Updates {
     } finally {
       place.leave()
     }
+  }
+}
+
+/** Reads ahead of the call's turn. Resolves to undefined if the cluster does not respond promptly. */
+async function readEarly(
+  { client, keys }: UpdateCall,
+  { timeoutMs = Infinity, ...options }: CallOptions,
+): Promise<{ revision: number; entries: Entries } | undefined> {
+  try {
+    return await client.read(keys, { ...options, timeoutMs: Math.min(timeoutMs, MAX_EARLY_READ_MS) })
+  } catch (error) {
+    if (error instanceof TimeoutError || error instanceof UnavailableError) return undefined
+    throw error
   }
 }
 

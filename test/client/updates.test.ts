@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { CallOptions } from '../../src/client/arguments.ts'
 import type { Entry } from '../../src/client/results.ts'
 import type { Runtime } from '../../src/client/runtime.ts'
 import { type UpdateCall, Updates } from '../../src/client/updates.ts'
@@ -7,20 +8,44 @@ import { sleep } from '../../src/clock.ts'
 import { TimeoutError } from '../../src/errors.ts'
 import { ManualClock, Outcome } from '../support/manual-clock.ts'
 
+type Gate = (options: CallOptions) => Promise<void>
+
+/** Admits 50 requests per second, in order. */
+function rateLimit(clock: ManualClock): Gate {
+  let freeAt = 0
+  return async ({ timeoutMs = 0 }) => {
+    const waitMs = Math.max(0, freeAt - clock.now())
+    if (waitMs < timeoutMs) freeAt = clock.now() + waitMs + 20
+    await sleep(clock, Math.min(waitMs, timeoutMs))
+    if (waitMs >= timeoutMs) throw new TimeoutError('rate limit exceeded')
+  }
+}
+
 /** Returns a function that updates one key, and takes `changeMs` to compute the value. */
-function updaterOn(clock: ManualClock): (changeMs: number) => Promise<unknown> {
+function updaterOn(
+  clock: ManualClock,
+  admit?: Gate,
+): (changeMs: number, writes?: boolean) => Promise<unknown> {
   const updates = new Updates({ clock, random: () => 0.5 } as unknown as Runtime, 5000)
   let revision = 1
   const client = {
-    read: () => Promise.resolve({ revision, entries: [{ modRevision: revision }] }),
-    cas(_key: string, { modRevision }: Entry) {
+    async read(_keys: string[], options: CallOptions) {
+      await admit?.(options)
+      return { revision, entries: [{ modRevision: revision }] }
+    },
+    async cas(_key: string, { modRevision }: Entry, _value: string, options: CallOptions) {
+      await admit?.(options)
       const succeeded = modRevision === revision
       if (succeeded) revision++
-      return Promise.resolve({ succeeded, revision })
+      return { succeeded, revision }
     },
   } as unknown as UpdateCall['client']
   const call = { method: 'update', client, keys: ['k'], storeKeys: [Buffer.from('k')] } as const
-  return (changeMs) => updates.run({ ...call, change: () => sleep(clock, changeMs).then(() => ['v']) }, {})
+  return (changeMs, writes = true) =>
+    updates.run(
+      { ...call, change: () => sleep(clock, changeMs).then(() => (writes ? ['v'] : undefined)) },
+      {},
+    )
 }
 
 describe('the default timeout of an update', () => {
@@ -45,4 +70,14 @@ describe('the default timeout of an update', () => {
     await clock.advance(20_000)
     assert.equal(all.value?.length, 30)
   })
+
+  for (const writes of [true, false]) {
+    it(`outlasts a rate limit in a burst of calls that write ${writes ? 'the key' : 'nothing'}`, async () => {
+      const clock = new ManualClock()
+      const update = updaterOn(clock, rateLimit(clock))
+      const all = new Outcome(Promise.all(Array.from({ length: 300 }, () => update(200, writes))))
+      await clock.advance(100_000)
+      assert.equal(all.value?.length, 300)
+    })
+  }
 })
