@@ -55,6 +55,17 @@ function messages(type: string, depth = 0): fc.Arbitrary<object> {
 const textOf = (chunks: Iterable<Chunk>): string =>
   [...chunks].map((chunk) => Buffer.from(chunk).toString()).join('')
 
+/** Checks that two streams get the right JSON, and that its large chunks are the same objects. */
+function assertShared(type: string, method: Method, partsOf: (id: string) => Uint8Array[]): void {
+  const [one, other] = ['1', '2'].map(partsOf).map((parts) => {
+    const chunks = [...responses.chunks(type, parts, '{"result":', '}')]
+    const result = shown(type, method.responseDeserialize(Buffer.concat(parts)) as never)
+    assert.equal(textOf(chunks), JSON.stringify({ result }))
+    return chunks.filter(({ length }) => length > 200)
+  })
+  assert.ok(one!.length > 4 && one!.every((chunk, i) => typeof chunk !== 'string' && chunk === other![i]))
+}
+
 describe('JSON responses', () => {
   it('match the generic decoder for every method, however the message is split', () => {
     for (const [service, definition] of Object.entries(protos)) {
@@ -84,20 +95,20 @@ describe('JSON responses', () => {
     const type = 'etcdserverpb.WatchResponse'
     const events = [{ kv: { value: Buffer.alloc(300_000, 'abcde') } }, { type: 1 }]
     const shared = method.responseSerialize({ header: { revision: 7 }, events })
-    const [one, other] = ['1', '2'].map((id) => {
-      const parts = [
-        method.responseSerialize({ watch_id: id }),
-        shared,
-        method.responseSerialize({ events: [{}] }),
-      ]
-      const chunks = [...responses.chunks(type, parts)]
-      assert.equal(
-        textOf(chunks),
-        JSON.stringify(shown(type, method.responseDeserialize(Buffer.concat(parts)) as never)),
-      )
-      return chunks.filter(({ length }) => length > 200)
-    })
-    assert.ok(one!.length > 4 && one!.every((chunk, i) => typeof chunk !== 'string' && chunk === other![i]))
+    assertShared(type, method, (id) => [
+      method.responseSerialize({ watch_id: id }),
+      shared,
+      method.responseSerialize({ events: [{}] }),
+    ])
+  })
+
+  it("share the leader's entry between observers", () => {
+    const method = methodsOf(protos, 'v3electionpb.Election').Observe!
+    const shared = method.responseSerialize({ kv: { value: Buffer.alloc(300_000, 'abcde') } })
+    assertShared('v3electionpb.LeaderResponse', method, (revision) => [
+      method.responseSerialize({ header: { revision } }),
+      shared,
+    ])
   })
 
   it('are produced as the client reads, and stop when it disconnects', async () => {

@@ -10,13 +10,23 @@ const CHUNK_LENGTH = 64 * 1024
 const BASE64_BYTES = (CHUNK_LENGTH / 4) * 3
 /** Scanning a message's fields yields after this many. */
 const FIELDS_PER_STEP = 8192
-/** Watch response parts of at least this many bytes are converted once and shared by all watches. */
+/** Parts of at least this many bytes are converted once, and shared by all watches or observers of an election. */
 const SHARED_BYTES = 256
 
-const WATCH_RESPONSE = 'etcdserverpb.WatchResponse'
-const EVENT = 'mvccpb.Event'
-/** `events` is the last field of a WatchResponse. */
-const EVENTS_FIELD = 11
+/** The field of a response that many streams send at the same time. It is the last in its message. */
+interface SharedField {
+  readonly number: number
+  readonly type: string
+  /** The JSON around its values. */
+  readonly start: string
+  readonly end: string
+}
+
+const SHARED_FIELDS: Readonly<Record<string, SharedField>> = Object.freeze({
+  'etcdserverpb.WatchResponse': { number: 11, type: 'mvccpb.Event', start: '"events":[', end: ']' },
+  'v3electionpb.LeaderResponse': { number: 2, type: 'mvccpb.KeyValue', start: '"kv":', end: '' },
+})
+
 const LENGTH_DELIMITED = 2
 /** Maximum size of a tag plus a varint. */
 const MAX_HEAD_BYTES = 15
@@ -30,12 +40,12 @@ interface Output {
   isWaiting?: boolean
 }
 
-/** A part of a watch response. */
-interface WatchPart {
-  /** All encoded fields except the events. */
+/** A part of a response that has a shared field. */
+interface SharedPart {
+  /** All encoded fields except the shared one. */
   readonly others: readonly Uint8Array[]
-  /** The comma-separated events, converted only as far as some watch has needed them. Undefined if there are none. */
-  readonly events: { readonly chunks: Chunk[]; readonly rest: Iterator<string, void> } | undefined
+  /** Its comma-separated values, converted only as far as some stream has needed them. Undefined if there are none. */
+  readonly values: { readonly chunks: Chunk[]; readonly rest: Iterator<string, void> } | undefined
 }
 
 /**
@@ -45,7 +55,7 @@ interface WatchPart {
  */
 export class JsonResponses {
   readonly #codec: JsonCodec
-  readonly #watchParts = new WeakMap<Uint8Array, WatchPart>()
+  readonly #sharedParts = new WeakMap<Uint8Array, SharedPart>()
 
   constructor(codec: JsonCodec) {
     this.#codec = codec
@@ -58,8 +68,9 @@ export class JsonResponses {
    */
   chunks(type: string, message: OutgoingMessage, before = '', after = ''): Generator<Chunk, void, void> {
     const parts = isMultipart(message) ? message : [message]
-    if (type === WATCH_RESPONSE && parts.some(({ length }) => length >= SHARED_BYTES))
-      return this.#watchResponse(parts, before, after)
+    // Only streams have a wrapper. A unary response has one reader, and is not worth keeping.
+    if (before !== '' && type in SHARED_FIELDS && parts.some(({ length }) => length >= SHARED_BYTES))
+      return this.#sharedResponse(type, parts, before, after)
     const reader = new PartsReader(parts)
     const out = { text: before }
     return chunksOf(this.#message(type, reader, reader.length, out), out, after)
@@ -85,30 +96,34 @@ export class JsonResponses {
   }
 
   /**
-   * Each part must consist of whole fields. Watches that receive the same events have the same parts, and share their
+   * Each part must consist of whole fields. Streams that send the same values have the same parts, and share their
    * JSON.
    */
-  *#watchResponse(parts: readonly Uint8Array[], before: string, after: string): Generator<Chunk, void, void> {
-    const watchParts = parts.map((part) => this.#watchPart(part))
-    const otherFields = new PartsReader(watchParts.flatMap((part) => part.others))
+  *#sharedResponse(
+    type: string,
+    parts: readonly Uint8Array[],
+    before: string,
+    after: string,
+  ): Generator<Chunk, void, void> {
+    const field = SHARED_FIELDS[type]!
+    const sharedParts = parts.map((part) => this.#sharedPart(field, part))
+    const otherFields = new PartsReader(sharedParts.flatMap((part) => part.others))
     const out = { text: '' }
-    const head = [...chunksOf(this.#message(WATCH_RESPONSE, otherFields, otherFields.length, out), out)].join(
-      '',
-    )
+    const head = [...chunksOf(this.#message(type, otherFields, otherFields.length, out), out)].join('')
     let pending = before + head.slice(0, -1)
-    let hasEvents = false
-    for (const { events } of watchParts) {
-      if (events === undefined) continue
-      pending += hasEvents ? ',' : `${head === '{}' ? '' : ','}"events":[`
-      hasEvents = true
+    let hasValues = false
+    for (const { values } of sharedParts) {
+      if (values === undefined) continue
+      pending += hasValues ? ',' : `${head === '{}' ? '' : ','}${field.start}`
+      hasValues = true
       for (let at = 0; ; at++) {
-        if (at === events.chunks.length) {
-          const { done, value } = events.rest.next()
+        if (at === values.chunks.length) {
+          const { done, value } = values.rest.next()
           if (done === true) break
           // Sockets copy strings, but not buffers.
-          events.chunks.push(value.length < 4096 ? value : Buffer.from(value))
+          values.chunks.push(value.length < 4096 ? value : Buffer.from(value))
         }
-        const chunk = events.chunks[at]!
+        const chunk = values.chunks[at]!
         if (typeof chunk === 'string') pending += chunk
         else {
           yield pending
@@ -117,36 +132,38 @@ export class JsonResponses {
         }
       }
     }
-    yield `${pending}${hasEvents ? ']' : ''}}${after}`
+    yield `${pending}${hasValues ? field.end : ''}}${after}`
   }
 
-  #watchPart(bytes: Uint8Array): WatchPart {
-    let part = this.#watchParts.get(bytes)
+  #sharedPart(field: SharedField, bytes: Uint8Array): SharedPart {
+    let part = this.#sharedParts.get(bytes)
     if (part !== undefined) return part
     const reader = new PartsReader([bytes])
     const otherFields: Uint8Array[] = []
-    let hasEvents = false
+    let hasValues = false
     while (reader.at < bytes.length) {
       const from = reader.at
-      if (reader.skipField() === EVENTS_FIELD) hasEvents = true
+      if (reader.skipField() === field.number) hasValues = true
       else otherFields.push(bytes.subarray(from, reader.at))
     }
     const out = { text: '' }
-    const events = hasEvents ? { chunks: [], rest: chunksOf(this.#events(reader, out), out) } : undefined
-    part = { others: otherFields, events }
-    if (bytes.length >= SHARED_BYTES) this.#watchParts.set(bytes, part)
+    const values = hasValues
+      ? { chunks: [], rest: chunksOf(this.#values(field, reader, out), out) }
+      : undefined
+    part = { others: otherFields, values }
+    if (bytes.length >= SHARED_BYTES) this.#sharedParts.set(bytes, part)
     return part
   }
 
-  *#events(reader: PartsReader, out: Output): Steps {
+  *#values(field: SharedField, reader: PartsReader, out: Output): Steps {
     let separator = ''
     for (reader.at = 0; reader.at < reader.length;) {
-      if (reader.skipField() !== EVENTS_FIELD) continue
+      if (reader.skipField() !== field.number) continue
       out.text += separator
       separator = ','
       const end = reader.at
       reader.at = reader.valueAt
-      yield* this.#message(EVENT, reader, end, out)
+      yield* this.#message(field.type, reader, end, out)
     }
   }
 
