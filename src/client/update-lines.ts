@@ -1,4 +1,4 @@
-import type { Clock } from '../clock.ts'
+import { type Clock, waitAtMost } from '../clock.ts'
 import { AbortedError, TimeoutError } from '../errors.ts'
 import { keyString } from '../wire/transaction.ts'
 
@@ -93,6 +93,13 @@ export class Place {
       stop?.removeEventListener('abort', wake)
       for (const line of this.#lines) line.rechecks.delete(recheck)
     }
+  }
+
+  /** Resolves to true if the turn comes within `waitMs`, and a call ahead has finished since `since`. */
+  async isOutdated(since: number, waitMs: number): Promise<boolean> {
+    if (!this.#hasTurn)
+      await waitAtMost(this.#clock, waitMs, new Promise((resolve) => (this.#wake = resolve)))
+    return this.#hasTurn && this.progressAt >= since
   }
 
   /** Records the outcome of the turn. If this write has become unneeded, those behind it probably have too. */

@@ -38,6 +38,9 @@ const MAX_CHANGE_MS = 1000
 /** A call gives up a read ahead of its turn after this long. Under a rate limit, such reads would starve the writes. */
 const MAX_EARLY_READ_MS = 1000
 
+/** A call that writes nothing waits this long for the calls ahead. If they have written, it runs again. */
+const MAX_SETTLE_MS = 500
+
 interface UpdateClient {
   read(
     keys: readonly Bytes[],
@@ -60,7 +63,7 @@ export interface UpdateCall {
 type Entries = readonly (Entry | undefined)[]
 
 /**
- * A client's read-modify-write calls. Each runs its function immediately, so one that writes nothing need not wait.
+ * A client's read-modify-write calls. Each runs its function immediately, so those that write nothing run side by side.
  * Those that write take turns if they share a key, because all but one would lose the race.
  */
 export class Updates {
@@ -103,7 +106,12 @@ export class Updates {
         const { revision, entries } = current
         if (draft === undefined || !isUnchanged(draft.basis, entries)) {
           const timer = clock.after(isFirst ? MAX_FIRST_CHANGE_MS : MAX_CHANGE_MS, () => place.leave())
-          const values = await newValues(call, entries).finally(() => timer.cancel())
+          const computed = newValues(call, entries).finally(() => timer.cancel())
+          const writes = await computed.then(Boolean, () => false)
+          // The function may have expected what a call just ahead was about to write.
+          const mayWait = isFirst && !mayWrite && remainingMs() > 2 * MAX_SETTLE_MS
+          if (!writes && mayWait && (await place.isOutdated(startedAt, MAX_SETTLE_MS))) continue
+          const values = await computed
           if (values === undefined) {
             if (!isFirst && mayWrite) place.finish('unneeded')
             return { revision }

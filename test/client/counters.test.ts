@@ -190,12 +190,6 @@ describe('updates from one client', () => {
     assert.equal((await client.get('stale'))?.version, 1)
   })
 
-  it('do not wait for writers if they write nothing', async () => {
-    const writers = times(50, () => client.update('busy', plusOne))
-    const { revision } = await client.update('busy', () => undefined)
-    assert.ok(revision < (await writers).at(-1)!.revision)
-  })
-
   it('run each function only a few times if every other write becomes unneeded', async () => {
     let runs = 0
     await times(100, (i) =>

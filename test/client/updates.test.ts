@@ -81,3 +81,24 @@ describe('the default timeout of an update', () => {
     })
   }
 })
+
+describe('an update whose function writes nothing', () => {
+  it('sees the write of a quick call just ahead', async () => {
+    const clock = new ManualClock()
+    const update = updaterOn(clock)
+    const both = new Outcome(Promise.all([update(20), update(0, false)]))
+    await clock.advance(100)
+    assert.deepEqual(both.value?.[1], { revision: 2 })
+  })
+
+  it('does not wait for a long line of writers', async () => {
+    const clock = new ManualClock()
+    const update = updaterOn(clock)
+    const writers = Promise.all(Array.from({ length: 50 }, () => update(50)))
+    const last = new Outcome(update(0, false))
+    await clock.advance(600)
+    assert.deepEqual(last.value, { revision: 1 })
+    await clock.advance(5000)
+    await writers
+  })
+})
