@@ -249,7 +249,8 @@ export function errorIn(
 }
 
 /** Converts an error into a refusal of the request. */
-export function detailFrom({ code, message, reason, diagnosis }: BalsaError): ErrorDetail {
+export function detailFrom(error: BalsaError): ErrorDetail {
+  const { code, message, reason, diagnosis } = error
   const detail = { code, message, notExecuted: true, leader: undefined, ...(diagnosis && { diagnosis }) }
   return reason === undefined ? detail : { ...detail, reason }
 }
