@@ -102,7 +102,7 @@ export interface Completion {
 export interface RequestListener {
   attempted(request: Request): void
   finished(request: Request, error?: ErrorDetail): void
-  /** A call failed before it became a request. */
+  /** A call failed before it became a request, or was aborted. */
   rejected(error: ErrorDetail): void
   /** These requests pass through this node on their way to the leader. */
   relayed(requests: readonly ClientRequest[], account: ClientAccount): void

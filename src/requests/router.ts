@@ -144,6 +144,8 @@ export class Router implements Completion {
       budgetSlot?.release()
       if (responder.aborted === undefined) responder.failed(INTERNAL_ERROR, id)
       else responder.aborted()
+      // Not `finished`, which may have run already, or have thrown this very error.
+      this.observer.rejected(INTERNAL_ERROR)
     } catch (another) {
       onError(another)
     }

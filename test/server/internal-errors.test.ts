@@ -5,6 +5,7 @@ import { BalsaClient } from '../../src/index.ts'
 import { KvStateMachine } from '../../src/kv/state-machine.ts'
 import { callUnary } from '../cluster/support/unary.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
+import { Store } from '../../src/replica/store.ts'
 
 const KEY = { key: Buffer.from('color') }
 
@@ -19,6 +20,20 @@ async function nodeWithFault(t: TestContext, method: 'applyPart' | 'get', error:
   t.mock.method(KvStateMachine.prototype, method, () => assert.fail(error), { times: 1 })
   return { node, log }
 }
+
+describe('an error in a handler', () => {
+  it('counts as a failed request with an unknown outcome', async (t) => {
+    await using node = await startLiveNode()
+    t.mock.method(Store.prototype, 'write', () => assert.fail('a bug'), { times: 1 })
+    const failure = await callUnary(node.clientAddress, 'Put', KEY)
+    assert.equal('detail' in failure && failure.detail?.notExecuted, false)
+    const metrics = await fetch(`http://${node.clientAddress}/metrics`)
+    assert.match(
+      await metrics.text(),
+      /^balsa_requests_failed_total\{code="UNAVAILABLE",outcome="unknown"\} 1$/m,
+    )
+  })
+})
 
 describe('an error in the state machine', () => {
   it('fails only a read, and is logged and counted but not shown to the client', async (t) => {
