@@ -80,7 +80,7 @@ describe('--max-feature-level', () => {
       for (const { clientAddress } of [n1, n2]) {
         // A command that kept retrying would outlast the test.
         const { exitCode, errors } = await balsa(...command, '--endpoints', clientAddress, '--timeout', '1h')
-        assert.match(errors, /held by n1, n2 .*restart those nodes/s, `${command.join(' ')}: ${errors}`)
+        assert.match(errors, /held by n1, n2 .*restart each node/s, `${command.join(' ')}: ${errors}`)
         assert.equal(exitCode, 3)
       }
   })
