@@ -279,10 +279,37 @@ export class LockedError extends BalsaError {
   readonly retryable = true
 }
 
-/** The task of `lock(name, task)` ran to its end, but perhaps not under the lock. */
+/** The task of `lock` or `runOnce` returned, but perhaps not under the lock. `cause` says why. */
 export class LockLostError extends AbortedError {
-  constructor(message: string, options: BalsaErrorOptions = {}) {
+  readonly ran?: true = true
+  /** The task's result. Not enumerable, so that it stays out of logs. */
+  declare readonly result?: unknown
+
+  constructor(message: string, options: BalsaErrorOptions & { readonly result?: unknown } = {}) {
     super(message, { ...options, outcomeUnknown: true })
+    Object.defineProperty(this, 'result', { value: options.result })
+  }
+}
+
+/**
+ * The task of `lock` or `runOnce` returned after `stopSignal` or `close` had told it to stop, and did not call
+ * `markFinished`. It is a LockLostError, so that one handler covers every task that was cut short.
+ */
+export class TaskStoppedError extends LockLostError {}
+
+/** The task of `runOnce` finished, but its record may be missing. The code and reason are those of the `cause`. */
+export class JobNotRecordedError extends BalsaError {
+  readonly code: ErrorCode
+  /** A retry would run the task again. */
+  readonly retryable = false
+  readonly ran = true
+  /** The task's result. Not enumerable, so that it stays out of logs. */
+  declare readonly result: unknown
+
+  constructor(message: string, cause: BalsaError, result: unknown) {
+    super(`${message}: ${cause.message}`, { cause, reason: cause.reason, outcomeUnknown: true })
+    this.code = cause.code
+    Object.defineProperty(this, 'result', { value: result })
   }
 }
 
@@ -305,6 +332,8 @@ const BRANDED_CLASSES = {
   WrongClusterError,
   LockedError,
   LockLostError,
+  TaskStoppedError,
+  JobNotRecordedError,
 }
 for (const [name, errorClass] of Object.entries(BRANDED_CLASSES)) {
   const brand = Symbol.for(`balsa.${name}`)

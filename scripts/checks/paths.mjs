@@ -18,7 +18,13 @@ const ON_DISK = ['src/storage/', 'src/kv/rows/', 'src/kv/layout.ts', 'src/replic
 const DURABILITY = [...ON_DISK, 'src/replica/driver.ts', 'src/replica/writes/']
 const HEALTH = ['src/health/', 'src/replica/health/']
 const MEMBERSHIP = ['src/replica/membership/', 'src/replica/peers/', 'src/server/**/*join*']
-const LEASES = ['src/kv/leases.ts', 'src/replica/leases/', 'src/client/lease*', 'src/client/locks.ts']
+const LEASES = [
+  'src/kv/leases.ts',
+  'src/replica/leases/',
+  'src/client/lease*',
+  'src/client/locks.ts',
+  'src/client/queue.ts',
+]
 const RECOVERY = ['src/backup/', 'src/standby/']
 const RECOVERY_COMMANDS = ['src/cli/backup/', 'src/cli/commands/backup/']
 const SCHEDULING = ['src/scheduler.ts', 'src/fair-queue.ts', 'src/server/memory-ledger.ts']

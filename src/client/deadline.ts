@@ -20,11 +20,17 @@ export async function withDeadline<Result>(
   const expiry = new AbortController()
   const timer = clock.after(checkTimeout(timeoutMs), () => expiry.abort())
   try {
-    return await run(signal === undefined ? expiry.signal : AbortSignal.any([signal, expiry.signal]))
+    return await run(anyOf(signal, expiry.signal))
   } catch (error) {
     if (!expiry.signal.aborted || !(error instanceof BalsaError)) throw error
     throw new TimeoutError(`${label}: timed out after ${timeoutMs} ms`, { cause: error })
   } finally {
     timer.cancel()
   }
+}
+
+/** A signal that is aborted as soon as one of the given ones is. */
+export function anyOf(...signals: readonly (AbortSignal | undefined)[]): AbortSignal {
+  const given = signals.filter((signal) => signal !== undefined)
+  return given.length === 1 ? given[0]! : AbortSignal.any(given)
 }

@@ -8,6 +8,8 @@ import type { Addresses } from './dispatch/endpoints.ts'
 import type { FollowedCluster } from './dispatch/followed-cluster.ts'
 import type { OpenWatches } from './watch.ts'
 import type { Updates } from './updates.ts'
+import type { RunningTasks } from './exclusive.ts'
+import type { QueueDeps } from './queue.ts'
 
 /** A client's dependencies. Its namespaces share everything except `namespace`. */
 export interface ClientDeps {
@@ -22,4 +24,26 @@ export interface ClientDeps {
   readonly leases: LeaseHolder
   readonly watches: OpenWatches
   readonly updates: Updates
+  readonly tasks: RunningTasks
+}
+
+export function queueDepsOf(deps: ClientDeps, kind: QueueDeps['kind']): QueueDeps {
+  const { dispatcher, leases, namespace, reporter, requests, runtime } = deps
+  return {
+    kind,
+    runtime,
+    reporter,
+    isClosed: () => dispatcher.closed,
+    grant(options) {
+      const self = runtime.process?.()
+      return leases.grant(options, self && { ...self, sinceMs: Date.now(), isElection: kind === 'election' })
+    },
+    ownerOf: (id, timeoutMs, signal) =>
+      new Promise((resolve, reject) => {
+        const query = { leases: [BigInt(id)], keys: true, renew: false }
+        requests.queryLeases(query, timeoutMs, ([lease]) => resolve(lease?.owner), reject, signal)
+      }),
+    scanCreated: (prefix, span, options) =>
+      requests.scan('scan', namespace.range({ prefix }), options, span, (found) => namespace.entry(found)),
+  }
 }

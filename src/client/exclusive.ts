@@ -1,15 +1,9 @@
-import { BalsaError, InvalidArgumentError, LockLostError } from '../errors.ts'
-import {
-  type Bytes,
-  type CallOptions,
-  checkCount,
-  checkFunction,
-  checkOptions,
-  type PutOptions,
-  type Value,
-} from './arguments.ts'
-import type { Leadership, Lock, LockOptions, QueueClient } from './locks.ts'
-import { retryRead } from './retry.ts'
+import { AbortedError, BalsaError, LockLostError, TaskStoppedError } from '../errors.ts'
+import { checkFunction, type Value } from './arguments.ts'
+import { anyOf } from './deadline.ts'
+import type { Leadership, Lock, Turn } from './locks.ts'
+import { keyGoneError, type QueueClient } from './queue.ts'
+import { abortedBy, retryRead } from './retry.ts'
 
 export interface LeadOptions {
   /** The value that `leaderOf` returns. */
@@ -29,99 +23,88 @@ export type LeaderTask = (term: Pick<Leadership, 'key' | 'token' | 'signal'>) =>
  */
 export type LockTask<Result> = ((lock: Lock) => Result) & { readonly permits?: undefined }
 
-export interface OnceOptions extends Omit<LockOptions, 'permits'> {
-  /** The retention of the record that the task has finished, in milliseconds. Default: one day. */
-  readonly rememberMs?: number | undefined
-}
-
-/** `ran` is false if another caller has finished the task. */
-export type OnceResult<Result> =
-  { readonly ran: true; readonly result: Result } | { readonly ran: false; readonly result?: undefined }
-
-const ONCE_OPTIONS = new Set<string>([
-  'rememberMs',
-  'ttlMs',
-  'waitMs',
-  'timeoutMs',
-  'signal',
-] satisfies (keyof OnceOptions)[])
-
-const DEFAULT_REMEMBER_MS = 24 * 3_600_000
-
-interface OnceClient extends QueueClient {
-  put(key: Bytes, value: Value, options: PutOptions): Promise<unknown>
-  lock(name: string, options: LockOptions): Promise<Lock>
-}
-
 /**
- * Takes the lock `id`, and records success in the key `id/done` before releasing it.
+ * The tasks that a client is running under locks or as a leader. Their locks must outlive `close`, or the next holder
+ * would start beside them.
  *
  * @internal
  */
-export async function runOnce<Result>(
-  client: OnceClient,
-  id: string,
-  task: (lock: Lock) => Result,
-  options: OnceOptions | undefined,
-): Promise<OnceResult<Awaited<Result>>> {
-  const { rememberMs = DEFAULT_REMEMBER_MS, ...lockOptions } = checkOptions(options, ONCE_OPTIONS) ?? {}
-  checkCount('rememberMs', rememberMs)
-  if (typeof id !== 'string' || id === '')
-    throw new InvalidArgumentError('runOnce: the id must be a non-empty string')
-  checkFunction('runOnce: the task', task)
-  const marker = `${id}/done`
-  const isDone = async (call: CallOptions): Promise<boolean> =>
-    (await client.read([marker], call)).entries[0] !== undefined
-  if (await isDone({ signal: lockOptions.signal, timeoutMs: lockOptions.timeoutMs })) return { ran: false }
-  const lock = await client.lock(id, lockOptions)
-  const { signal, token } = lock
-  return runLocked(client, id, lock, async () => {
-    if (await retryRead(() => isDone({ signal }))) return { ran: false } as const
-    const result = await task(lock)
-    // Even if the lock is lost by now, the record keeps later callers from running the task yet again.
-    await retryWhileHeld(() => client.put(marker, `${token}`, { ttlMs: rememberMs }), signal)
-    return { ran: true, result } as const
-  })
-}
+export class RunningTasks {
+  readonly #turns = new Set<Turn>()
+  #ended: Promise<void> | undefined
+  #onEnded: (() => void) | undefined
 
-async function retryWhileHeld(write: () => Promise<unknown>, signal: AbortSignal): Promise<unknown> {
-  for (;;) {
+  get leaseIds(): ReadonlySet<string> {
+    return new Set(Array.from(this.#turns, ({ leaseId }) => leaseId))
+  }
+
+  /** Runs a task, unless it has already been told to stop, and then gives up its turns. */
+  async run<Result>(turns: readonly Turn[], task: () => Promise<Result>): Promise<Result> {
+    for (const turn of turns) this.#turns.add(turn)
     try {
-      return await write()
-    } catch (error) {
-      // Each attempt runs until its own deadline, so no backoff is needed.
-      const isOutage =
-        error instanceof BalsaError && ['TIMEOUT', 'UNAVAILABLE', 'OUTCOME_UNKNOWN'].includes(error.code)
-      if (!isOutage || signal.aborted) throw error
+      for (const { signal } of turns) if (signal.aborted) throw abortedBy(signal)
+      return await task()
+    } finally {
+      await Promise.all(turns.map((turn) => turn[Symbol.asyncDispose]()))
+      for (const turn of turns) this.#turns.delete(turn)
+      if (this.#turns.size === 0) this.#onEnded?.()
     }
+  }
+
+  /** Tells all tasks to stop. If there are any, returns a promise that resolves once they have ended. */
+  stop(): Promise<void> | undefined {
+    if (this.#turns.size > 0) this.#ended ??= new Promise((resolve) => (this.#onEnded = resolve))
+    for (const turn of this.#turns) turn.stop(new AbortedError('the client is closed'))
+    return this.#ended
   }
 }
 
-/** @internal */
+/**
+ * Runs a task, and checks that it finished under the lock.
+ *
+ * @internal
+ */
 export async function runLocked<Result>(
   client: QueueClient,
   name: string,
   lock: Lock,
   task: (lock: Lock) => Result,
 ): Promise<Awaited<Result>> {
+  const result = await task(lock)
+  const label = `lock ${JSON.stringify(name)}`
+  if (!lock.hasFinished && lock.loss === undefined)
+    throw unfinishedError(`the task of ${label}`, [lock], result)
+  if (lock.wasReleased) return result
   try {
-    const result = await task(lock)
-    if (lock.wasReleased) return result
-    try {
-      // The signal can lag, for example if the task blocked the event loop.
-      const [entry] = (await client.read([lock.key], { signal: lock.signal })).entries
-      if (entry?.createRevision === lock.token && entry.lease !== undefined) return result
-    } catch (error) {
-      const cause: unknown = lock.signal.reason ?? error
-      throw new LockLostError(`lock ${JSON.stringify(name)} may have been lost while in use`, { cause })
-    }
-    throw new LockLostError(`lock ${JSON.stringify(name)} was lost while in use`)
-  } finally {
-    await lock[Symbol.asyncDispose]()
+    // The signal can lag, for example if the task blocked the event loop.
+    const { entries } = await retryRead(() => client.read([lock.key], { signal: lock.lossSignal }))
+    if (lock.isHeldIn(entries[0])) return result
+  } catch (error) {
+    throw lostError(`${label} may have been lost while in use`, lock.loss ?? (error as Error), result)
   }
+  throw lostError(`${label} was lost while in use`, lock.loss ?? keyGoneError(lock.key), result)
+}
+
+/** @internal */
+export function lostError(message: string, cause: Error, result: unknown): LockLostError {
+  return new LockLostError(`${message}: ${cause.message}`, { cause, result })
+}
+
+/**
+ * The error for a task that returned after its signal was aborted.
+ *
+ * @internal
+ */
+export function unfinishedError(task: string, locks: readonly Lock[], result: unknown): LockLostError {
+  const loss = locks.find((lock) => lock.loss !== undefined)?.loss
+  if (loss !== undefined)
+    return lostError(`${task} may not have finished, because it lost its lock`, loss, result)
+  const cause: unknown = locks.at(-1)!.signal.reason
+  return new TaskStoppedError(`${task} was told to stop, and may not have finished`, { cause, result })
 }
 
 interface Election {
+  readonly tasks: RunningTasks
   campaign(): Promise<Leadership>
   isClosed(): boolean
   /** Reports the end of an attempt, and pauses before the next. */
@@ -139,7 +122,8 @@ export async function runElection(
   while (!isStopped()) {
     let cause: unknown
     try {
-      cause = await serveTerm(await election.campaign(), task, stop)
+      const leadership = await election.campaign()
+      cause = await election.tasks.run([leadership], () => serveTerm(leadership, task, stop))
     } catch (error) {
       if (!isTransient(error)) throw error
       cause = error
@@ -148,13 +132,13 @@ export async function runElection(
   }
 }
 
-/** Resolves to the reason why the term ended. Resigns only after the task has finished. */
+/** Resolves to the reason why the term ended, once the task has ended too. */
 async function serveTerm(
   leadership: Leadership,
   task: LeaderTask,
   stop: AbortSignal | undefined,
 ): Promise<unknown> {
-  const signal = AbortSignal.any(stop === undefined ? [leadership.signal] : [leadership.signal, stop])
+  const signal = anyOf(leadership.signal, stop)
   try {
     if (!signal.aborted) await task({ key: leadership.key, token: leadership.token, signal })
     if (!signal.aborted) await new Promise((resolve) => signal.addEventListener('abort', resolve))
@@ -163,8 +147,6 @@ async function serveTerm(
     // Aborted tasks usually end by throwing.
     if (signal.aborted) return error
     throw error
-  } finally {
-    await leadership[Symbol.asyncDispose]()
   }
 }
 

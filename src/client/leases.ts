@@ -6,6 +6,7 @@ import { type CallOptions, checkCount, checkObject } from './arguments.ts'
 import { promiseOf } from './promise.ts'
 import type { FollowedCluster } from './dispatch/followed-cluster.ts'
 import type { Requests } from './requests.ts'
+import { isOutage } from './retry.ts'
 
 /** Options for granting a lease. */
 export interface LeaseTerms {
@@ -78,6 +79,8 @@ interface HeldLease {
   sentAt: number
   /** When the next renewal is due; Infinity while one is in flight. */
   renewAt: number
+  /** The error of the last renewal, if the cluster refused it. */
+  refusal?: BalsaError | undefined
   revoked?: Promise<void>
 }
 
@@ -87,6 +90,8 @@ interface HeldLease {
  */
 export class LeaseHolder {
   readonly #requests: Requests
+  /** For renewals and revocations. */
+  readonly #upkeep: Requests
   readonly #clock: Clock
   readonly #held = new Set<HeldLease>()
   #timer: Timer | undefined
@@ -95,6 +100,7 @@ export class LeaseHolder {
 
   constructor(cluster: FollowedCluster, requests: Requests, clock: Clock) {
     this.#requests = requests
+    this.#upkeep = requests.outlivingClose()
     this.#clock = clock
     // The restored cluster may have given whatever these leases protect to another client.
     cluster.onRestored((cause) => {
@@ -126,12 +132,20 @@ export class LeaseHolder {
   /**
    * Revokes all leases, so that other clients do not have to wait for them to expire. The dispatcher still sends
    * these requests if it is closed right afterward.
+   *
+   * @param spared the ids of the leases to keep alive until their holders revoke them
    */
-  close(): void {
+  close(spared: ReadonlySet<string>): void {
     this.#closed = true
-    this.#timer?.cancel()
-    // If the revocation fails, the lease expires on its own.
-    for (const held of this.#held) this.#revoke(held, 'the client is closed').catch(() => {})
+    for (const held of this.#held) {
+      // If the revocation fails, the lease expires on its own.
+      if (!spared.has(`${held.id}`)) this.#revoke(held, 'the client is closed').catch(() => {})
+    }
+    if (this.#isFinished) this.#timer?.cancel()
+  }
+
+  get #isFinished(): boolean {
+    return this.#closed && this.#held.size === 0
   }
 
   #hold(id: bigint, ttlMs: number, sentAt: number): Lease {
@@ -161,34 +175,40 @@ export class LeaseHolder {
       const noop = (): void => {}
       this.#clock.after(2 * held.ttlMs * BATCH_FRACTION, () => this.#sendRevoke(held, noop, noop))
     }
-    this.#requests.write({ type: 'revokeLease', lease: held.id }, undefined, resolve, failed)
+    this.#upkeep.write({ type: 'revokeLease', lease: held.id }, undefined, resolve, failed)
   }
 
   #abandon(held: HeldLease, reason: BalsaError): void {
     this.#held.delete(held)
+    if (this.#isFinished) this.#timer?.cancel()
     held.ended.abort(reason)
   }
 
   #wakeAt(at: number): void {
-    if (at >= this.#timerAt || this.#closed) return
+    if (at >= this.#timerAt || this.#isFinished) return
     this.#timer?.cancel()
     this.#timerAt = at
     const waitMs = Math.max(1, Math.ceil(at - this.#clock.now()))
+    const dueAt = this.#clock.now() + waitMs
     this.#timer = this.#clock.after(Math.min(waitMs, MAX_TIMER_MS), () => {
       this.#timerAt = Infinity
-      this.#checkLeases()
+      this.#checkLeases(this.#clock.now() - dueAt)
     })
   }
 
-  /** Gives up the leases that were not renewed in time, and renews those that are due. */
-  #checkLeases(): void {
+  /**
+   * Gives up the leases that were not renewed in time, and renews those that are due.
+   *
+   * @param lateMs the delay of the timer
+   */
+  #checkLeases(lateMs: number): void {
     const now = this.#clock.now()
     const due: HeldLease[] = []
     let next = Infinity
     for (const held of this.#held) {
       const safeUntil = held.sentAt + held.ttlMs * SAFE_FRACTION
       if (safeUntil <= now) {
-        this.#abandon(held, new TimeoutError(`lease ${held.id} could not be renewed in time`))
+        this.#abandon(held, renewalError(held, lateMs))
       } else if (held.renewAt - held.ttlMs * BATCH_FRACTION <= now) {
         due.push(held)
         next = Math.min(next, safeUntil)
@@ -211,11 +231,11 @@ export class LeaseHolder {
       timeoutMs = Math.min(timeoutMs, held.sentAt + held.ttlMs * SAFE_FRACTION - sentAt)
     }
     const query = { leases: leases.map(({ id }) => id), renew: true, keys: false }
-    this.#requests.queryLeases(
+    this.#upkeep.queryLeases(
       query,
       timeoutMs,
       (statuses) => this.#renewed(leases, statuses, sentAt),
-      () => this.#retryLater(leases),
+      (error) => this.#retryLater(leases, error),
     )
   }
 
@@ -225,17 +245,29 @@ export class LeaseHolder {
         this.#abandon(held, new AbortedError(`lease ${held.id} has expired or was revoked`))
       else {
         held.sentAt = sentAt
+        held.refusal = undefined
         held.renewAt = sentAt + held.ttlMs * RENEW_FRACTION
         this.#wakeAt(held.renewAt)
       }
     }
   }
 
-  #retryLater(leases: readonly HeldLease[]): void {
+  #retryLater(leases: readonly HeldLease[], error: BalsaError): void {
     const now = this.#clock.now()
     for (const held of leases) {
+      if (!isOutage(error)) held.refusal = error
       held.renewAt = now + 2 * held.ttlMs * BATCH_FRACTION
       this.#wakeAt(held.renewAt)
     }
   }
+}
+
+/** The cause of a lease's loss, when no renewal has succeeded in time. */
+function renewalError({ id, ttlMs, refusal }: HeldLease, lateMs: number): BalsaError {
+  if (refusal !== undefined) return refusal
+  const wasPaused = lateMs > ttlMs * RENEW_FRACTION
+  const cause = wasPaused
+    ? 'this process was paused, or its event loop was blocked'
+    : 'the cluster was unreachable or had no leader'
+  return new TimeoutError(`lease ${id} could not be renewed in time: ${cause}`)
 }

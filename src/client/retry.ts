@@ -1,4 +1,4 @@
-import { CompactedError, TimeoutError, UnavailableError } from '../errors.ts'
+import { AbortedError, BalsaError, CompactedError, TimeoutError, UnavailableError } from '../errors.ts'
 
 /** The initial and maximum delay between attempts, in milliseconds. */
 const INITIAL_DELAY_MS = 20
@@ -46,4 +46,29 @@ export async function retryRead<T>(read: () => Promise<T>, stopSignal?: AbortSig
       if (!isTransient || stopSignal?.aborted) throw error
     }
   }
+}
+
+/** True if a call failed for lack of a response, and not because the cluster refused it. */
+export function isOutage(error: unknown): boolean {
+  return (
+    error instanceof BalsaError &&
+    ['TIMEOUT', 'UNAVAILABLE', 'OUTCOME_UNKNOWN', 'SESSION_EXPIRED'].includes(error.code)
+  )
+}
+
+/** Like `retryRead`, for work that includes writes and is safe to repeat. The work must pass the signal to its calls. */
+export async function retryOutages<T>(work: () => Promise<T>, signal: AbortSignal): Promise<T> {
+  for (;;) {
+    try {
+      return await work()
+    } catch (error) {
+      if (!isOutage(error)) throw error
+      if (signal.aborted) throw abortedBy(signal)
+    }
+  }
+}
+
+/** The error for a wait whose signal is aborted. */
+export function abortedBy({ reason }: AbortSignal): BalsaError {
+  return reason instanceof BalsaError ? reason : new AbortedError('the wait was aborted', { cause: reason })
 }

@@ -34,6 +34,8 @@ const CALLS: Record<
   increment: (client, options) => client.increment('a', 1, options),
   keyTexts: (client, options) => first(client.keyTexts(ALL, options)),
   runOnce: (client, options) => client.runOnce('a', () => {}, options),
+  jobs: (client, options) => first(client.jobs('', options)),
+  forgetJob: (client, options) => client.forgetJob('a', options),
   touch: (client, options) => client.touch('a', options),
   compact: (client, options) => client.compact(1, options),
   get: (client, options) => client.get('a', options),

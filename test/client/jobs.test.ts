@@ -82,51 +82,6 @@ describe('a lock with permits', () => {
   })
 })
 
-describe('runOnce', () => {
-  it('runs a task on one caller, and remembers that', async () => {
-    const outcomes = await Promise.all([1, 2, 3].map(() => client.runOnce('job/1', ({ token }) => token)))
-    const [ran, ...others] = outcomes.sort((a, b) => Number(b.ran) - Number(a.ran))
-    assert.deepEqual(others, [{ ran: false }, { ran: false }])
-    assert.equal((await client.get('job/1/done'))?.text(), `${ran!.result}`)
-    assert.deepEqual(await client.runOnce('job/1', () => assert.fail()), { ran: false })
-  })
-
-  it('forgets after the given time', async () => {
-    await client.runOnce('job/2', () => {}, { rememberMs: 1 })
-    await until('a second run', async () => (await client.runOnce('job/2', () => {})).ran)
-  })
-
-  it('hands over if the task throws, or its process is gone', async () => {
-    await assert.rejects(
-      client.runOnce('job/3', () => Promise.reject(new Error('failed'))),
-      /failed/,
-    )
-    const dying = new BalsaClient({ endpoints: [node.clientAddress] })
-    let first = 0
-    void dying.runOnce('job/3', ({ token }) => new Promise(() => (first = token)))
-    await until('the first run', () => first > 0)
-    const second = client.runOnce('job/3', ({ token }) => token)
-    await queued('job/3', 2)
-    await dying.close()
-    assert.ok((await second).result! > first)
-  })
-
-  it('reports a lost lock, but records the run', async () => {
-    await assert.rejects(
-      client.runOnce('job/4', ({ key }) => client.delete(key)),
-      { name: 'LockLostError' },
-    )
-    assert.deepEqual(await client.runOnce('job/4', () => {}), { ran: false })
-  })
-
-  it('is `balsa once`', async () => {
-    const once = (code: number) => cli('once', 'job/5', '--', process.execPath, '-e', `process.exit(${code})`)
-    assert.deepEqual([(await once(7)).exitCode, (await once(0)).exitCode], [7, 0])
-    const skipped = await once(9)
-    assert.deepEqual([skipped.exitCode, skipped.errors.includes('has already run')], [0, true])
-  })
-})
-
 describe('watchLeader', () => {
   it('yields each leader, and nothing for other changes', async () => {
     const stop = new AbortController()

@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
-import type { QueueOptions, Leadership, Lock } from '../../../client/locks.ts'
+import type { Leadership, Lock } from '../../../client/locks.ts'
+import type { QueueOptions } from '../../../client/queue.ts'
 import { MAX_LISTED } from '../../../client/inspection.ts'
 import { BalsaError } from '../../../errors.ts'
 import { type Invocation, write } from '../../context.ts'

@@ -1,0 +1,63 @@
+import { InvalidArgumentError, LockedError } from '../../errors.ts'
+import {
+  detailsIn,
+  detailsKey,
+  jobAt,
+  type JobInfo,
+  type JobReader,
+  recordKey,
+} from '../../wire/job-record.ts'
+import { type CallOptions, checkOptions } from '../arguments.ts'
+import { firstInQueue } from '../queue.ts'
+import { checkJobId, isRecord, type JobClient, readDetails } from './keys.ts'
+
+export type { JobAttempt, JobFailure, JobInfo } from '../../wire/job-record.ts'
+
+const CALL_OPTIONS = new Set(['timeoutMs', 'signal'])
+
+/** The number of keys whose jobs are read concurrently. */
+const BATCH_SIZE = 200
+
+/** @internal */
+export async function* listJobs(
+  client: JobClient,
+  prefix: string,
+  options?: CallOptions,
+): AsyncGenerator<JobInfo> {
+  if (typeof prefix !== 'string') throw new InvalidArgumentError('jobs: the prefix must be a string')
+  const call = checkOptions(options, CALL_OPTIONS)
+  const scan = client.scan({ prefix }, { ...call, keysOnly: true })
+  const read: JobReader = async (keys) =>
+    (await client.read(keys, { ...call, revision: scan.revision })).entries
+  const jobsAt = async (keys: readonly string[]): Promise<JobInfo[]> =>
+    (await Promise.all(keys.map((key) => jobAt(key, prefix, read)))).filter((job) => job !== undefined)
+  const batch: string[] = []
+  for await (const { keyText } of scan) {
+    batch.push(keyText)
+    if (batch.length === BATCH_SIZE) yield* await jobsAt(batch.splice(0))
+  }
+  yield* await jobsAt(batch)
+}
+
+/** @internal */
+export async function forgetJob(
+  client: JobClient,
+  id: string,
+  options?: CallOptions,
+): Promise<{ forgotten: boolean }> {
+  checkJobId('forgetJob', id)
+  const call = checkOptions(options, CALL_OPTIONS) ?? {}
+  for (;;) {
+    const [record] = (await client.read([recordKey(id)], call)).entries
+    const details = await readDetails(client, id, call)
+    // Its details hold the room for its record.
+    if (!isRecord(id, record) && (await firstInQueue(client, id, call)) !== undefined)
+      throw new LockedError(`job ${JSON.stringify(id)} is running; stop it or wait for its end`)
+    const hasDetails = details !== undefined && detailsIn(details.value) !== undefined
+    if (record === undefined && !hasDetails) return { forgotten: false }
+    const keys = [{ key: recordKey(id), modRevision: record?.modRevision ?? 0 }]
+    if (hasDetails) keys.push({ key: detailsKey(id), modRevision: details.modRevision })
+    const then = keys.map(({ key }) => ({ delete: key }))
+    if ((await client.transaction({ if: keys, then }, call)).succeeded) return { forgotten: true }
+  }
+}

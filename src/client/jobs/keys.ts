@@ -1,0 +1,43 @@
+import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
+import { detailsKey, recordKey, tokenIn } from '../../wire/job-record.ts'
+import type { CallOptions } from '../arguments.ts'
+import type { QueueClient } from '../queue.ts'
+import type { Entry } from '../results.ts'
+import type { TransactionBody, TransactionResult } from '../transaction.ts'
+
+/** The client methods that jobs use. */
+export interface JobClient extends QueueClient {
+  transaction(body: TransactionBody, options?: CallOptions): Promise<TransactionResult>
+}
+
+export function checkJobId(method: string, id: string): void {
+  if (typeof id !== 'string' || id === '')
+    throw new InvalidArgumentError(`${method}: the id must be a non-empty string`)
+}
+
+/** False if the record's key does not exist. Throws InvalidArgumentError if it holds anything but a record. */
+export function isRecord(id: string, entry: Entry | undefined): boolean {
+  if (entry === undefined) return false
+  if (tokenIn(entry.value) !== undefined) return true
+  throw new InvalidArgumentError(
+    `the key ${JSON.stringify(recordKey(id))} exists, but is not the record of a job; use another id, or delete the key`,
+  )
+}
+
+export async function isDone(client: JobClient, id: string, call: CallOptions): Promise<boolean> {
+  return isRecord(id, (await client.read([recordKey(id)], call)).entries[0])
+}
+
+/** A job needs permission only for `ID/`, which does not cover its details. */
+export async function readDetails(
+  client: JobClient,
+  id: string,
+  call: CallOptions,
+): Promise<Entry | undefined> {
+  try {
+    return (await client.read([detailsKey(id)], call)).entries[0]
+  } catch (error) {
+    if (error instanceof PermissionDeniedError) return undefined
+    throw error
+  }
+}

@@ -1,0 +1,164 @@
+import { BalsaError, InvalidArgumentError, JobNotRecordedError } from '../../errors.ts'
+import { checkCount, checkFunction, checkOptions, MAX_TIMEOUT_MS } from '../arguments.ts'
+import { anyOf, withDeadline } from '../deadline.ts'
+import { lostError, type RunningTasks, unfinishedError } from '../exclusive.ts'
+import { Lock } from '../locks.ts'
+import { checkQueueOptions, DEFAULT_TTL_MS, type LockOptions, type QueueDeps, reachFront } from '../queue.ts'
+import { retryOutages } from '../retry.ts'
+import { Attempt, type AttemptDeps } from './attempt.ts'
+import { checkJobId, isDone, type JobClient } from './keys.ts'
+
+export interface OnceOptions extends Omit<LockOptions, 'permits'> {
+  /**
+   * The retention of the record that the task has finished, in milliseconds. After that, the next call runs the task
+   * again. `Infinity` keeps the record forever. Default: one day.
+   */
+  readonly rememberMs?: number | undefined
+  /**
+   * The name of a lock to hold in addition to the id's, so that jobs with different ids do not overlap. The task gets
+   * this lock's key and token.
+   */
+  readonly lock?: string | undefined
+}
+
+/** `ran` is false if another caller has finished the task. */
+export type OnceResult<Result> =
+  { readonly ran: true; readonly result: Result } | { readonly ran: false; readonly result?: undefined }
+
+const ONCE_OPTIONS = new Set<string>([
+  'rememberMs',
+  'lock',
+  'ttlMs',
+  'waitMs',
+  'timeoutMs',
+  'signal',
+  'stopSignal',
+] satisfies (keyof OnceOptions)[])
+
+const DEFAULT_REMEMBER_MS = 24 * 3_600_000
+
+/** The value of the id's lock. It reserves the bytes of the record: "done", and a token of up to 16 digits. */
+const LOCK_VALUE = 'job'.padEnd(20)
+
+/** @internal */
+export interface OnceDeps {
+  readonly client: JobClient
+  readonly queue: QueueDeps
+  readonly tasks: RunningTasks
+  /** Its requests outlive `close`, so that a task that finishes during a shutdown is still recorded. */
+  readonly attempt: AttemptDeps
+}
+
+/** A job that this caller is about to run. */
+interface Claim {
+  readonly locks: readonly Lock[]
+  readonly attempt: Attempt
+}
+
+/** @internal */
+export async function runOnce<Result>(
+  deps: OnceDeps,
+  id: string,
+  task: (lock: Lock) => Result,
+  given: OnceOptions | undefined,
+): Promise<OnceResult<Awaited<Result>>> {
+  checkJobId('runOnce', id)
+  checkFunction('runOnce: the task', task)
+  const options = checkOnceOptions(id, given)
+  const claim = await withDeadline(
+    `waiting for ${JSON.stringify(id)}`,
+    deps.queue.runtime.clock,
+    options,
+    (signal) => claimJob(deps, id, { ...options, signal }),
+  )
+  if (claim === undefined) return { ran: false }
+  return { ran: true, result: await deps.tasks.run(claim.locks, () => runClaimed(id, claim, task)) }
+}
+
+function checkOnceOptions(id: string, given: OnceOptions | undefined): OnceOptions {
+  const options = checkOptions(given, ONCE_OPTIONS) ?? {}
+  const { rememberMs, lock } = options
+  checkQueueOptions(options)
+  if (rememberMs !== undefined && rememberMs !== Infinity) checkCount('rememberMs', rememberMs)
+  if (lock !== undefined && (typeof lock !== 'string' || lock === '' || lock === id))
+    throw new InvalidArgumentError("a job's lock must have a non-empty name that differs from the job's id")
+  return options
+}
+
+/** Resolves to undefined if the job is done. Starts over if a lock is lost before the task can start. */
+async function claimJob(deps: OnceDeps, id: string, options: OnceOptions): Promise<Claim | undefined> {
+  const { client, queue } = deps
+  const { rememberMs = DEFAULT_REMEMBER_MS, ttlMs = DEFAULT_TTL_MS, signal, stopSignal, timeoutMs } = options
+  if (await isDone(client, id, { signal: anyOf(signal, stopSignal), timeoutMs })) return undefined
+  const since = queue.runtime.clock.now()
+  const acquire = async (name: string, value: string, outer?: Lock): Promise<Lock> =>
+    new Lock(
+      await reachFront(
+        client,
+        queue,
+        name,
+        value,
+        { ...options, stopSignal: outer?.signal ?? stopSignal },
+        since,
+      ),
+    )
+  // Only a retry within one request gets the original response, so a request must last as long as the lock can.
+  const attemptDeps = {
+    ...deps.attempt,
+    timeoutMs: Math.min(Math.max(deps.attempt.timeoutMs, ttlMs), MAX_TIMEOUT_MS),
+  }
+  for (;;) {
+    const idLock = await acquire(id, LOCK_VALUE)
+    const locks = [idLock]
+    try {
+      const waiting = anyOf(signal, idLock.signal)
+      // The callers of a finished job must not wait for the next job's turn.
+      if (
+        options.lock !== undefined &&
+        !(await retryOutages(() => isDone(client, id, { signal: waiting }), waiting))
+      )
+        locks.push(await acquire(options.lock, '', idLock))
+      const attempt = new Attempt(attemptDeps, id, rememberMs, locks)
+      const hasLocks = options.lock === undefined || locks.length > 1
+      if (hasLocks && (await attempt.start(anyOf(signal, locks.at(-1)!.signal)))) return { locks, attempt }
+    } catch (error) {
+      const loss = locks.find((lock) => lock.loss !== undefined)?.loss
+      // Do not make the caller wait for this: the cluster may be unreachable.
+      for (const lock of locks) void lock[Symbol.asyncDispose]()
+      // If the client is closed, joining the queue fails.
+      if (loss !== undefined && ['ABORTED', 'TIMEOUT', 'RESTORED'].includes(loss.code)) continue
+      throw loss ?? error
+    }
+    await Promise.all(locks.map((lock) => lock[Symbol.asyncDispose]()))
+    return undefined
+  }
+}
+
+async function runClaimed<Result>(
+  id: string,
+  { locks, attempt }: Claim,
+  task: (lock: Lock) => Result,
+): Promise<Awaited<Result>> {
+  const lock = locks.at(-1)!
+  const job = `job ${JSON.stringify(id)}`
+  const record = (result: unknown): Promise<BalsaError | undefined> =>
+    attempt.record().catch(async (error: unknown) => {
+      if (!(error instanceof BalsaError)) throw error
+      const message = `${job} ran, but could not be recorded, so it may run again`
+      const failure = new JobNotRecordedError(message, error, result)
+      await attempt.reportFailure(failure)
+      throw failure
+    })
+  let result: Awaited<Result>
+  try {
+    result = await task(lock)
+    if (!lock.hasFinished) throw unfinishedError(job, locks, result)
+  } catch (error) {
+    await (lock.isMarkedFinished ? record(undefined) : attempt.reportFailure(error))
+    throw error
+  }
+  const loss = await record(result)
+  if (loss !== undefined)
+    throw lostError(`${job} ran and is recorded, but its lock may have been lost`, loss, result)
+  return result
+}

@@ -1,0 +1,132 @@
+// The keys of `runOnce`. Besides its lock, a job has two:
+//
+// - The record, `ID/done`, holds the fencing token of the run that succeeded, in decimal. It alone decides whether the
+//   job runs. Release 0.3.0 takes any value there for success, so nothing else is ever written to it.
+// - The details, `ID.balsa-job`, describe the latest attempt in JSON. They are not under `ID/`, because they exist
+//   before the job is done, and etcd's clients would wait for them as if they held the lock.
+
+const RECORD_SUFFIX = '/done'
+const DETAILS_SUFFIX = '.balsa-job'
+
+export function recordKey(id: string): string {
+  return id + RECORD_SUFFIX
+}
+
+export function detailsKey(id: string): string {
+  return id + DETAILS_SUFFIX
+}
+
+/** The token in a record. Undefined if the value is not a record. */
+export function tokenIn(value: Uint8Array): number | undefined {
+  const text = Buffer.from(value).toString('latin1')
+  return /^\d+$/.test(text) ? Number(text) : undefined
+}
+
+/** An attempt that did not finish a job. */
+export interface JobFailure {
+  /** The start of the error's message. */
+  readonly message: string
+  readonly host: string
+  /** When the attempt started, in milliseconds since the Unix epoch. */
+  readonly startedAtMs: number
+}
+
+/** The latest attempt at a job, as reported by its process. */
+export interface JobAttempt {
+  /** The number of attempts, including this one. */
+  readonly attempts: number
+  readonly host: string
+  readonly pid: number
+  /** In milliseconds since the Unix epoch, by the process's own clock. */
+  readonly startedAtMs: number
+  /** Set once the attempt has reported its end. */
+  readonly durationMs?: number | undefined
+  /** This attempt if it failed, or else the one before it. */
+  readonly lastFailure?: JobFailure | undefined
+}
+
+/** The value of the details key. */
+export interface JobDetails extends JobAttempt {
+  readonly state: 'running' | 'done' | 'failed'
+  readonly token: number
+  /** The lease of the id's lock, in hexadecimal. An attempt whose lock is gone is no longer running. */
+  readonly lock: string
+}
+
+/** Undefined if the value is anything else, such as an application's own data. */
+export function detailsIn(value: Uint8Array): JobDetails | undefined {
+  let details: JobDetails
+  try {
+    details = Object(JSON.parse(Buffer.from(value).toString())) as JobDetails
+  } catch {
+    return undefined
+  }
+  const { state, token, lock, attempts, pid, durationMs = 0, lastFailure } = details
+  const isValid =
+    ['running', 'done', 'failed'].includes(state) &&
+    [token, attempts, pid, durationMs].every(Number.isSafeInteger) &&
+    typeof lock === 'string' &&
+    /^[\da-f]{1,16}$/.test(lock) &&
+    hasStart(details) &&
+    (lastFailure === undefined || (typeof lastFailure?.message === 'string' && hasStart(lastFailure)))
+  return isValid ? details : undefined
+}
+
+function hasStart({ host, startedAtMs }: JobFailure | JobAttempt): boolean {
+  return typeof host === 'string' && new Date(startedAtMs).getTime() === startedAtMs
+}
+
+/** The last failure of a job whose latest attempt is over, even if that attempt could not report its end. */
+export function lastFailureOf({ state, host, startedAtMs, lastFailure }: JobDetails): JobFailure | undefined {
+  if (state !== 'running') return lastFailure
+  return { message: 'the process died, or lost its lock or its access to the cluster', host, startedAtMs }
+}
+
+/** A job that has been started, and is still remembered. */
+export interface JobInfo {
+  readonly id: string
+  /** A job that is `failed` runs again at the next call. */
+  readonly state: 'running' | 'done' | 'failed'
+  /** The fencing token of the latest attempt. */
+  readonly token: number
+  /** The lease with which the job is forgotten. Undefined if it is remembered forever. */
+  readonly lease?: string | undefined
+  /** Undefined if the job was run by release 0.3.0, or there was no room or permission for its details. */
+  readonly attempt?: JobAttempt | undefined
+}
+
+/** Reads keys at the revision of a listing. A lease is its id in decimal. */
+export type JobReader = (
+  keys: readonly string[],
+) => Promise<readonly ({ readonly value: Uint8Array; readonly lease?: string | undefined } | undefined)[]>
+
+/**
+ * Returns the job that a key stands for in the listing of a prefix, if any. Each job is listed under exactly one of its
+ * keys. Reads only under the prefix, which may be all that the user can read.
+ */
+export async function jobAt(key: string, prefix: string, read: JobReader): Promise<JobInfo | undefined> {
+  const suffix = [RECORD_SUFFIX, DETAILS_SUFFIX].find((each) => key.endsWith(each))
+  const id = suffix === undefined ? '' : key.slice(0, -suffix.length)
+  if (id === '' || !recordKey(id).startsWith(prefix)) return undefined
+  const [record, stored] = await read(
+    [recordKey(id), detailsKey(id)].filter((each) => each.startsWith(prefix)),
+  )
+  const token = record && tokenIn(record.value)
+  const details = stored && detailsIn(stored.value)
+  if (token !== undefined) {
+    if (suffix !== RECORD_SUFFIX) return undefined
+    const attempt = details?.token === token ? attemptOf(details, details.lastFailure) : undefined
+    return { id, state: 'done', token, lease: record!.lease, attempt }
+  }
+  // If only the record was deleted, the job is forgotten.
+  if (suffix !== DETAILS_SUFFIX || details === undefined || details.state === 'done') return undefined
+  const isRunning =
+    details.state === 'running' && (await read([`${id}/${details.lock}`]))[0]?.lease !== undefined
+  const attempt = attemptOf(details, isRunning ? details.lastFailure : lastFailureOf(details))
+  return { id, state: isRunning ? 'running' : 'failed', token: details.token, lease: stored!.lease, attempt }
+}
+
+function attemptOf(details: JobDetails, lastFailure: JobFailure | undefined): JobAttempt {
+  const { attempts, host, pid, startedAtMs, durationMs } = details
+  return { attempts, host, pid, startedAtMs, durationMs, lastFailure }
+}

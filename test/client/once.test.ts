@@ -1,0 +1,250 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { hostname } from 'node:os'
+import { after, before, describe, it } from 'node:test'
+import { setLimit } from '../../src/client/operator-call.ts'
+import { BalsaClient, type JobInfo, type Lock } from '../../src/index.ts'
+import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import { until } from '../support/until.ts'
+
+let node: LiveNode
+let client: BalsaClient
+const queued = (name: string, count: number) =>
+  until(`${count} in line`, async () => (await client.count({ prefix: `${name}/` })) === count)
+const mustNotRun = () => assert.fail('the task ran')
+
+async function jobs(prefix: string, from = client): Promise<JobInfo[]> {
+  const all = []
+  for await (const job of from.jobs(prefix)) all.push(job)
+  return all
+}
+
+function setQuota(prefix: string, limits: { maxKeys?: number; maxBytes?: number }): Promise<unknown> {
+  const quota = { prefix: Buffer.from(prefix), maxBytes: 0, maxKeys: 0, mode: 'enforce', ...limits } as const
+  return setLimit({ action: 'setQuota', quota }, { endpoints: [node.clientAddress], timeoutMs: 5000 })
+}
+
+async function lose({ key, signal }: Lock): Promise<void> {
+  await Promise.all([once(signal, 'abort'), client.delete(key)])
+}
+
+before(async () => {
+  await allFeatures([(node = await startLiveNode())])
+  client = new BalsaClient({ endpoints: [node.clientAddress] })
+})
+after(async () => {
+  await client.close()
+  await node.stop()
+})
+
+describe('runOnce', () => {
+  it('runs a task on one caller, and remembers that with one lease', async () => {
+    const outcomes = await Promise.all([1, 2, 3].map(() => client.runOnce('one', ({ token }) => token)))
+    const [ran, ...others] = outcomes.sort((a, b) => Number(b.ran) - Number(a.ran))
+    assert.deepEqual(others, [{ ran: false }, { ran: false }])
+    assert.equal((await client.get('one/done'))?.text(), `${ran!.result}`)
+    assert.deepEqual(await client.runOnce('one', mustNotRun), { ran: false })
+    assert.deepEqual(
+      (await client.leases()).map(({ ttlMs }) => ttlMs),
+      [86_400_000],
+    )
+  })
+
+  it('forgets everything after the given time, or never', async () => {
+    await client.runOnce('brief', () => {}, { rememberMs: 1 })
+    await client.runOnce('forever', () => {}, { rememberMs: Infinity })
+    await until('the expiry', async () => (await client.count({ prefix: 'brief' })) === 0)
+    const kept = await client.scan({ prefix: 'forever' }).toArray()
+    assert.deepEqual(
+      kept.map(({ lease }) => lease),
+      [undefined, undefined],
+    )
+  })
+
+  it('records a task that outlasts its details', async () => {
+    await client.runOnce('long', async () => client.revokeLease((await jobs('long'))[0]!.lease!))
+    const [job] = await jobs('long')
+    assert.deepEqual([job!.state, job!.attempt?.attempts, job!.lease === undefined], ['done', 1, false])
+  })
+
+  it('records a task that has lost its lock only if the task says that it finished', async () => {
+    const lost = { name: 'LockLostError', ran: true, message: /was deleted/ }
+    await assert.rejects(client.runOnce('lost', lose), lost)
+    const finishing = async (lock: Lock) => (await lose(lock), lock.markFinished(), 7)
+    await assert.rejects(client.runOnce('lost', finishing), { ...lost, result: 7 })
+    assert.deepEqual(await client.runOnce('lost', mustNotRun), { ran: false })
+  })
+
+  it('records a task that releases its lock, or throws after it has finished', async () => {
+    assert.equal((await client.runOnce('early/1', (lock) => lock.release())).ran, true)
+    const task = ({ markFinished }: Lock) => (markFinished(), Promise.reject(new Error('cleanup')))
+    await assert.rejects(client.runOnce('early/2', task), /cleanup/)
+    assert.deepEqual(
+      (await jobs('early/')).map(({ state }) => state),
+      ['done', 'done'],
+    )
+  })
+
+  it('needs no more room in a quota than its lock has taken', async () => {
+    for (const [i, limits] of [{ maxKeys: 1 }, { maxKeys: 2 }, { maxBytes: 50 }].entries()) {
+      await setQuota(`tight${i}/`, limits)
+      await client.runOnce(`tight${i}/a`, () => {})
+      await client.runOnce(`lowered${i}/a`, () => setQuota(`lowered${i}/`, limits))
+      for (const id of [`tight${i}/a`, `lowered${i}/a`]) await client.runOnce(id, mustNotRun)
+    }
+    await assert.rejects(client.runOnce('tight0/b', mustNotRun), {
+      reason: 'QUOTA_EXCEEDED',
+      outcomeUnknown: false,
+    })
+  })
+
+  it('says that the task ran if its record is refused', async () => {
+    const task = async () => (await setQuota('refused/done', { maxBytes: 1 }), 'sent')
+    await assert.rejects(client.runOnce('refused', task), {
+      name: 'JobNotRecordedError',
+      code: 'RESOURCE_EXHAUSTED',
+      reason: 'QUOTA_EXCEEDED',
+      retryable: false,
+      outcomeUnknown: true,
+      ran: true,
+      result: 'sent',
+    })
+  })
+
+  it("neither trusts nor overwrites an application's keys", async () => {
+    for (const value of ['false', '', '1.5', '-1', '7\n', '{}']) {
+      await client.put('own/done', value)
+      const error = { code: 'INVALID_ARGUMENT', message: /"own\/done" exists, but is not the record/ }
+      await assert.rejects(client.runOnce('own', mustNotRun), error)
+      await assert.rejects(client.forgetJob('own'), error)
+    }
+    await assert.rejects(
+      client.runOnce('own2', () => client.put('own2/done', '{}')),
+      { code: 'INVALID_ARGUMENT', ran: true },
+    )
+    await client.put('own3.balsa-job', '{}')
+    await client.runOnce('own3', () => {})
+    await client.forgetJob('own3')
+    assert.deepEqual(
+      (await client.getMany(['own/done', 'own2/done', 'own3.balsa-job'])).map((entry) => entry?.text()),
+      ['{}', '{}', '{}'],
+    )
+    const [job, ...others] = await jobs('own')
+    assert.match(job!.attempt!.lastFailure!.message, /"own2" ran, but could not be recorded/)
+    assert.deepEqual(others, [])
+  })
+
+  it('waits for a caller of 0.3.0, and accepts its record', async () => {
+    const old = await client.lock('old')
+    const waiting = client.runOnce('old', mustNotRun)
+    await queued('old', 2)
+    await client.put('old/done', `${old.token}`)
+    await old.release()
+    assert.deepEqual(await waiting, { ran: false })
+    assert.deepEqual(await jobs('old'), [
+      { id: 'old', state: 'done', token: old.token, lease: undefined, attempt: undefined },
+    ])
+  })
+
+  it('needs permission only under its id, and names a revoked role as the cause of a loss', async () => {
+    await using guarded = await startLiveNode()
+    await allFeatures([guarded])
+    const as = (user: string) =>
+      new BalsaClient({ endpoints: [guarded.clientAddress], login: { user, password: 'secret' } })
+    await using root = as('root')
+    for (const change of [
+      { action: 'addUser', user: 'root', password: 'secret' },
+      { action: 'addUser', user: 'app', password: 'secret' },
+      { action: 'addRole', role: 'app' },
+      { action: 'grantPermission', role: 'app', range: { prefix: 'a/' }, read: true, write: true },
+      { action: 'grantRole', user: 'app', role: 'app' },
+      { action: 'enable' },
+    ] as const)
+      await root.changeAccessControl(change)
+    await using app = as('app')
+    await app.runOnce('a', () => {})
+    assert.deepEqual(
+      (await jobs('a/', app)).map(({ id }) => id),
+      ['a'],
+    )
+    assert.deepEqual(await app.forgetJob('a'), { forgotten: true })
+    const revoke = () => root.changeAccessControl({ action: 'revokeRole', user: 'app', role: 'app' })
+    await assert.rejects(
+      app.runOnce('a', ({ signal }) => Promise.all([once(signal, 'abort'), revoke()])),
+      (error: Error) =>
+        error.name === 'LockLostError' && (error.cause as Error).name === 'PermissionDeniedError',
+    )
+  })
+})
+
+describe('runOnce with a named lock', () => {
+  const options = { lock: 'serial' }
+
+  it('does not overlap other holders, and survives the loss of either place while it waits', async () => {
+    await client.runOnce('period/0', () => {}, options)
+    const holder = await client.lock('serial')
+    assert.deepEqual(await client.runOnce('period/0', mustNotRun, options), { ran: false })
+    await assert.rejects(client.runOnce('period/1', mustNotRun, { ...options, waitMs: 0 }), {
+      code: 'LOCKED',
+    })
+    await queued('serial', 1)
+    const next = client.runOnce('period/1', ({ key }) => [key.split('/')[0], holder.signal.aborted], options)
+    await queued('serial', 2)
+    await client.deleteRange({ prefix: 'period/1/' })
+    await queued('period/1', 1)
+    await holder.release()
+    assert.deepEqual((await next).result, ['serial', true])
+    await queued('serial', 0)
+  })
+
+  it("stops the task when the id's lock is lost", async () => {
+    const task = ({ signal }: Lock) =>
+      Promise.all([once(signal, 'abort'), client.deleteRange({ prefix: 'period/2/' })])
+    await assert.rejects(client.runOnce('period/2', task, options), { name: 'LockLostError' })
+  })
+
+  it('refuses the id as the name, for which it would wait forever', async () => {
+    await assert.rejects(client.runOnce('serial', mustNotRun, options), { code: 'INVALID_ARGUMENT' })
+  })
+})
+
+describe('the list of jobs', () => {
+  it('follows a job through its attempts, until it is forgotten', async () => {
+    const team = client.namespace('team/')
+    const summary = async () =>
+      (await jobs('', team)).map(({ id, state, attempt }) => [
+        id,
+        state,
+        attempt?.attempts,
+        attempt?.lastFailure?.message,
+      ])
+    const start = Date.now()
+    await assert.rejects(team.runOnce('n', () => Promise.reject(new Error('x'.repeat(5000)))))
+    assert.deepEqual(await summary(), [['n', 'failed', 1, 'x'.repeat(200)]])
+
+    const dying = await new Promise<Lock>(
+      (resolve) => void team.runOnce('n', (lock) => new Promise(() => resolve(lock))),
+    )
+    assert.deepEqual(await summary(), [['n', 'running', 2, 'x'.repeat(200)]])
+    await assert.rejects(team.forgetJob('n'), { code: 'LOCKED' })
+    await dying.release()
+    const died = 'the process died, or lost its lock or its access to the cluster'
+    assert.deepEqual(await summary(), [['n', 'failed', 2, died]])
+
+    await team.runOnce('n', () => {})
+    assert.deepEqual(await summary(), [['n', 'done', 3, died]])
+    const { host, pid, startedAtMs, durationMs } = (await jobs('', team))[0]!.attempt!
+    assert.deepEqual([host, pid], [hostname(), process.pid])
+    assert.ok(startedAtMs >= start && startedAtMs + durationMs! <= Date.now() + 1)
+
+    await team.delete('n/done')
+    assert.deepEqual(await summary(), [])
+    await team.runOnce('n', () => {})
+    assert.deepEqual(await summary(), [['n', 'done', 1, undefined]])
+    assert.deepEqual(
+      [await team.forgetJob('n'), await team.forgetJob('n')],
+      [{ forgotten: true }, { forgotten: false }],
+    )
+    assert.equal(await team.count({ prefix: '' }), 0)
+  })
+})
