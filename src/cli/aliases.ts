@@ -61,6 +61,8 @@ export const COMMAND_HINTS: ReadonlyMap<string, string> = new Map(
     info: 'use `balsa status`',
     ttl: 'use `balsa get KEY --long`',
     expire: 'use `balsa put KEY VALUE --ttl 30s`',
+    jobs: 'use `balsa job ls`',
+    'job rm': 'use `balsa job forget`',
     alarm: 'use `balsa status`, which shows alarms',
     defrag: 'Balsa reclaims disk space automatically; `balsa compact` deletes old history',
     endpoint: 'use `balsa status` or `balsa health`',

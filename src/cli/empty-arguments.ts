@@ -13,6 +13,7 @@ export const MAY_BE_EMPTY: Readonly<Record<string, readonly string[]>> = Object.
   import: ['--prefix'],
   watch: ['prefix'],
   lock: ['--prefix'],
+  'job ls': ['prefix'],
   elect: ['--value'],
   du: ['prefix'],
   'members add': ['--peer-address', '--client-address'],

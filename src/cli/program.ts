@@ -14,6 +14,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
     watch: async () => (await import('./commands/keys/watch.ts')).addWatch,
     lock: async () => (await import('./commands/keys/lock.ts')).addLock,
     once: async () => (await import('./commands/keys/lock.ts')).addOnce,
+    job: async () => (await import('./commands/keys/jobs.ts')).addJob,
     elect: async () => (await import('./commands/keys/lock.ts')).addElect,
     lease: async () => (await import('./commands/keys/lease.ts')).addLease,
   }),

@@ -2,7 +2,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { machineTime } from '../clock.ts'
 import { InvalidArgumentError, UnavailableError } from '../errors.ts'
 import type { LimitsResponse } from '../wire/limits.ts'
-import { type LocksRequest, type LocksResponse, type LockStatus, MAX_LISTED } from '../wire/locks.ts'
+import { type HeldLock, type HeldLocks, readHeldLocks } from '../wire/lock-holders.ts'
+import { type LocksRequest, MAX_LISTED } from '../wire/locks.ts'
 import { NO_BYTES } from '../wire/protobuf.ts'
 import { limitsMethod, locksMethod, type UnaryMethod, usageMethod } from '../wire/services.ts'
 import type { UsageReport, UsageRequest } from '../wire/usage.ts'
@@ -10,10 +11,9 @@ import { clientHeaders, dialTls, withoutScheme } from './credentials.ts'
 import type { OperatorOptions } from './operator-call.ts'
 import { unaryCall } from './unary-call.ts'
 
-export { permitsIn } from '../wire/lock-queue.ts'
-
+export { type HeldLock, withTidyValue } from '../wire/lock-holders.ts'
 export { type QuotaUsage, usageRatio } from '../wire/limits.ts'
-export { type Contender, type LockStatus, MAX_LISTED } from '../wire/locks.ts'
+export { type Contender, MAX_LISTED } from '../wire/locks.ts'
 export { MAX_USAGE_ROWS, type Usage, type UsageReport } from '../wire/usage.ts'
 
 /** The pause before trying all endpoints again, in milliseconds. */
@@ -47,12 +47,12 @@ export class InspectionClient {
   }
 
   /** Lists up to `limit` locks, which may take several requests. */
-  async locks({ prefix, limit, waiters }: Omit<LocksRequest, 'after'>): Promise<LocksResponse> {
-    const locks: LockStatus[] = []
+  async locks({ prefix, limit, waiters }: Omit<LocksRequest, 'after'>): Promise<HeldLocks> {
+    const locks: HeldLock[] = []
     for (;;) {
       const after = locks.at(-1)?.name ?? NO_BYTES
       const request = { prefix, after, limit: Math.min(limit - locks.length, MAX_LISTED), waiters }
-      const page = await this.#call(locksMethod, request)
+      const page = await readHeldLocks((each) => this.#call(locksMethod, each), request)
       locks.push(...page.locks)
       if (!page.more || locks.length >= limit) return { locks, more: page.more }
     }

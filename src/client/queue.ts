@@ -291,7 +291,8 @@ async function waitInPlace(
     const holder = await withDeadline('holder', deps.runtime.clock, call, (limited) =>
       describeHolder(deps, name, token, limited),
     ).catch(() => undefined)
-    throw holder === undefined ? error : lockedError(deps.kind, name, holder)
+    const others = permits > 1 ? `, the first of up to ${permits} holders` : ''
+    throw holder === undefined ? error : lockedError(deps.kind, name, holder + others)
   }
   leave()
   return { loss: keyGoneError(key) }

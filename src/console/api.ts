@@ -2,12 +2,13 @@
 import type { ErrorCode, ErrorReason } from '../errors.ts'
 import type { ClientsApi } from './clients/types.ts'
 import type { ClusterRequest, ClusterResponse } from './cluster/messages.ts'
+import type { JobsApi } from './jobs/types.ts'
 import type { KeysApi } from './keys/types.ts'
 import type { LocksApi } from './locks/types.ts'
 import type { NodeAction, RaftResponse } from './raft/types.ts'
 
 /** The methods by name. Each is served at `POST /console/api/NAME`, with a JSON request and response. */
-export interface Api extends KeysApi, ClientsApi, LocksApi {
+export interface Api extends KeysApi, ClientsApi, LocksApi, JobsApi {
   session(request: object): Session
   login(request: { readonly user: string; readonly password: string }): { readonly token: string }
   cluster(request: ClusterRequest): ClusterResponse

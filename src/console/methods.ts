@@ -1,5 +1,6 @@
 import { clientMethods } from './clients/methods.ts'
 import { clusterMethods } from './cluster/methods.ts'
+import { jobMethods } from './jobs/methods.ts'
 import { keyReadMethods } from './keys/read-methods.ts'
 import { keyWriteMethods } from './keys/write-methods.ts'
 import { lockMethods } from './locks/methods.ts'
@@ -31,6 +32,7 @@ export const CLASSES: Readonly<Record<keyof Api, CallClass>> = Object.freeze({
   clients: 'control',
   killClient: 'control',
   locks: 'read',
+  jobs: 'read',
 })
 
 /** Returns all of the console's API methods. */
@@ -42,6 +44,7 @@ export function consoleMethods(deps: ConsoleDeps): Methods {
     ...keyWriteMethods(deps),
     ...clientMethods(deps),
     ...lockMethods(deps),
+    ...jobMethods(deps),
     ...raftMethods(deps),
   }
 }

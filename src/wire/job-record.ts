@@ -8,12 +8,26 @@
 const RECORD_SUFFIX = '/done'
 const DETAILS_SUFFIX = '.balsa-job'
 
+/** A listing keeps this many characters of a host or a message. Any writer of the key could store more. */
+const MAX_TEXT_LENGTH = 255
+
+/** Later times cannot be formatted with a four-digit year in every time zone. */
+const MAX_TIME_MS = Date.UTC(9999, 0)
+
+export const JOB_STATES = Object.freeze(['running', 'done', 'failed'] as const)
+
 export function recordKey(id: string): string {
   return id + RECORD_SUFFIX
 }
 
 export function detailsKey(id: string): string {
   return id + DETAILS_SUFFIX
+}
+
+/** The id of the job whose record or details would have this key, if any. */
+export function jobIdOf(key: string): string | undefined {
+  const suffix = [RECORD_SUFFIX, DETAILS_SUFFIX].find((each) => key.endsWith(each))
+  return suffix === undefined || key === suffix ? undefined : key.slice(0, -suffix.length)
 }
 
 /** The token in a record. Undefined if the value is not a record. */
@@ -63,7 +77,7 @@ export function detailsIn(value: Uint8Array): JobDetails | undefined {
   }
   const { state, token, lock, attempts, pid, durationMs = 0, lastFailure } = details
   const isValid =
-    ['running', 'done', 'failed'].includes(state) &&
+    JOB_STATES.includes(state) &&
     [token, attempts, pid, durationMs].every(Number.isSafeInteger) &&
     typeof lock === 'string' &&
     /^[\da-f]{1,16}$/.test(lock) &&
@@ -73,7 +87,7 @@ export function detailsIn(value: Uint8Array): JobDetails | undefined {
 }
 
 function hasStart({ host, startedAtMs }: JobFailure | JobAttempt): boolean {
-  return typeof host === 'string' && new Date(startedAtMs).getTime() === startedAtMs
+  return typeof host === 'string' && Number.isInteger(startedAtMs) && Math.abs(startedAtMs) < MAX_TIME_MS
 }
 
 /** The last failure of a job whose latest attempt is over, even if that attempt could not report its end. */
@@ -89,44 +103,66 @@ export interface JobInfo {
   readonly state: 'running' | 'done' | 'failed'
   /** The fencing token of the latest attempt. */
   readonly token: number
+  /** The revision at which an attempt last started or reported its end. It orders jobs without relying on clocks. */
+  readonly revision: number
   /** The lease with which the job is forgotten. Undefined if it is remembered forever. */
   readonly lease?: string | undefined
   /** Undefined if the job was run by release 0.3.0, or there was no room or permission for its details. */
   readonly attempt?: JobAttempt | undefined
 }
 
-/** Reads keys at the revision of a listing. A lease is its id in decimal. */
-export type JobReader = (
-  keys: readonly string[],
-) => Promise<readonly ({ readonly value: Uint8Array; readonly lease?: string | undefined } | undefined)[]>
+/** The `limit` jobs that started or ended last, the latest first. */
+export function latestJobs(jobs: readonly JobInfo[], limit: number): JobInfo[] {
+  // Imported jobs share a revision.
+  return jobs.toSorted((a, b) => b.revision - a.revision || b.token - a.token).slice(0, limit)
+}
+
+interface JobEntry {
+  readonly value: Uint8Array
+  readonly modRevision: number
+  /** In decimal. */
+  readonly lease?: string | undefined
+}
+
+/** Reads keys, always at the same revision. */
+export type JobReader = (keys: readonly string[]) => Promise<readonly (JobEntry | undefined)[]>
 
 /**
  * Returns the job that a key stands for in the listing of a prefix, if any. Each job is listed under exactly one of its
  * keys. Reads only under the prefix, which may be all that the user can read.
  */
 export async function jobAt(key: string, prefix: string, read: JobReader): Promise<JobInfo | undefined> {
-  const suffix = [RECORD_SUFFIX, DETAILS_SUFFIX].find((each) => key.endsWith(each))
-  const id = suffix === undefined ? '' : key.slice(0, -suffix.length)
-  if (id === '' || !recordKey(id).startsWith(prefix)) return undefined
+  const id = jobIdOf(key)
+  if (id === undefined || !recordKey(id).startsWith(prefix)) return undefined
   const [record, stored] = await read(
     [recordKey(id), detailsKey(id)].filter((each) => each.startsWith(prefix)),
   )
   const token = record && tokenIn(record.value)
   const details = stored && detailsIn(stored.value)
   if (token !== undefined) {
-    if (suffix !== RECORD_SUFFIX) return undefined
+    if (key !== recordKey(id)) return undefined
     const attempt = details?.token === token ? attemptOf(details, details.lastFailure) : undefined
-    return { id, state: 'done', token, lease: record!.lease, attempt }
+    return { id, state: 'done', token, revision: record!.modRevision, lease: record!.lease, attempt }
   }
   // If only the record was deleted, the job is forgotten.
-  if (suffix !== DETAILS_SUFFIX || details === undefined || details.state === 'done') return undefined
+  if (key !== detailsKey(id) || details === undefined || details.state === 'done') return undefined
   const isRunning =
     details.state === 'running' && (await read([`${id}/${details.lock}`]))[0]?.lease !== undefined
   const attempt = attemptOf(details, isRunning ? details.lastFailure : lastFailureOf(details))
-  return { id, state: isRunning ? 'running' : 'failed', token: details.token, lease: stored!.lease, attempt }
+  const state = isRunning ? 'running' : 'failed'
+  return { id, state, token: details.token, revision: stored!.modRevision, lease: stored!.lease, attempt }
 }
 
-function attemptOf(details: JobDetails, lastFailure: JobFailure | undefined): JobAttempt {
+function attemptOf(details: JobDetails, failure: JobFailure | undefined): JobAttempt {
   const { attempts, host, pid, startedAtMs, durationMs } = details
-  return { attempts, host, pid, startedAtMs, durationMs, lastFailure }
+  const lastFailure = failure && {
+    message: truncate(failure.message),
+    host: truncate(failure.host),
+    startedAtMs: failure.startedAtMs,
+  }
+  return { attempts, host: truncate(host), pid, startedAtMs, durationMs, lastFailure }
+}
+
+function truncate(text: string): string {
+  return text.length > MAX_TEXT_LENGTH ? `${text.slice(0, MAX_TEXT_LENGTH)}…` : text
 }

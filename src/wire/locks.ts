@@ -1,8 +1,11 @@
 import { bool, bytes, type Codec, list, message, optional, uint } from './codec.ts'
 import { type LeaseOwner, leaseId, leaseOwner } from './leases.ts'
 
-/** The maximum number of locks or leases in a response, and of waiters per lock. */
+/** The maximum number of locks or leases in a response, and of holders or waiters per lock. */
 export const MAX_LISTED = 1000
+
+/** The maximum of `LocksRequest.waiters`, which has to cover both. */
+export const MAX_QUEUE_DEPTH = 2 * MAX_LISTED
 
 /** Message LocksRequest of cluster.proto. */
 export interface LocksRequest {
@@ -12,7 +15,7 @@ export interface LocksRequest {
   readonly after: Uint8Array
   /** The maximum number of locks. */
   readonly limit: number
-  /** The maximum number of waiters to list per lock, in addition to its holder. */
+  /** The maximum number to list per lock behind the first in line. That includes a semaphore's other holders. */
   readonly waiters: number
 }
 
@@ -34,9 +37,9 @@ export interface Contender {
 /** A lock or election. */
 export interface LockStatus {
   readonly name: Uint8Array
-  /** The holder, and then the first waiters, in order. Never empty. */
+  /** The start of the queue, in order. Never empty. */
   readonly queue: readonly Contender[]
-  /** The number of waiters, including those that are not listed. */
+  /** The number behind the first in line, including those that are not listed. */
   readonly waiters: number
 }
 

@@ -5,8 +5,10 @@ import type { Browser } from 'playwright-core'
 import { BalsaClient } from '../../src/index.ts'
 import { balsa } from '../cli/support/balsa.ts'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { callConsole } from '../support/console.ts'
 import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { until } from '../support/until.ts'
 
 const MARKUP = '<img src=x>'
 
@@ -73,6 +75,47 @@ describe("the console's pages for operators", { skip: NO_BROWSER }, () => {
     await page.getByText('No lock with this prefix').waitFor()
     await lock.release()
     await waiting
+  })
+
+  it("counts a semaphore's holders, and hides the padding of a job's lock", async () => {
+    const held = await Promise.all(
+      Array.from({ length: 25 }, () => cluster.client.lock('pool', { permits: 30 })),
+    )
+    await using tab = await openConsole(browser, cluster.addresses[0]!, 'locks')
+    const locks = tab.page.getByRole('table', { name: 'Locks and elections' })
+    await cluster.client.runOnce('padded', () => locks.getByText('job', { exact: true }).waitFor())
+    await locks.getByText('25 of 30 held').click()
+    assert.equal(await locks.getByRole('listitem').count(), 25)
+    assert.doesNotMatch(await locks.innerText(), /permits=|waiting/)
+    await Promise.all(held.map((lock) => lock.release()))
+  })
+
+  it('lists the latest jobs under a prefix', async () => {
+    const { client } = cluster
+    await client.putMany(Array.from({ length: 600 }, (_, i) => [`nightly/${i}/done`, '1'] as const))
+    await assert.rejects(client.runOnce('nightly/1-bad', () => Promise.reject(new Error(MARKUP))))
+    await client.runOnce('nightly/last', () => {})
+    await until('the record on the first node', async () => {
+      const { jobs } = await callConsole(cluster.addresses[0]!, 'jobs', { prefix: 'nightly/last', from: '' })
+      return jobs[0]?.state === 'done'
+    })
+    await using tab = await openConsole(browser, cluster.addresses[0]!, 'jobs?prefix=nightly/')
+    const { page } = tab
+    const rows = page.getByRole('table', { name: 'Jobs' }).locator('tbody tr')
+    await page.getByText('100 of 602 jobs', { exact: true }).waitFor()
+    await rows
+      .first()
+      .getByText(/^(24h|1d)$/)
+      .waitFor()
+    assert.match(await rows.first().innerText(), /nightly\/last[^]*done/)
+    await page.getByLabel('State').selectOption('failed')
+    await page.getByText('1 job', { exact: true }).waitFor()
+    await rows.getByText(MARKUP).waitFor()
+    await assertAccessible(page)
+    await page.setViewportSize({ width: 320, height: 640 })
+    assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 320)
+    await page.getByLabel('Job id begins with').fill('other')
+    await page.getByText('No jobs found').waitFor()
   })
 
   it('transfers leadership after confirmation', async () => {

@@ -61,6 +61,8 @@ const KEYS: readonly Change[] = [
   ['export b keys.jsonl --force', contentOf('keys.jsonl'), /"b"/],
   ['import documents.json --format yaml --document 2 --prefix in/', 'get in/name', /^second$/],
   ['delete --prefix in/', 'count in/', /^0$/],
+  ['put nightly/done 7', 'job ls', /nightly +done/],
+  ['job forget nightly', 'count nightly', /^0$/],
   ['delete --all', 'count', /^0$/],
   ['compact $REVISION', 'get a --revision 2', /compacted/],
 ]

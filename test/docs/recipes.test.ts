@@ -12,6 +12,7 @@ import { LiveCluster } from '../support/live-cluster.ts'
 import { writeRecipes } from '../support/recipes.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
+import { jobsUnder } from '../support/jobs-under.ts'
 
 /** The recipe functions, as this test calls them. */
 interface Recipes {
@@ -185,13 +186,14 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     const tasks = [1, 2, 3].map(() => scheduleOnce(client, 'tick', '* * * * * *', () => void runs++))
     await until('two ticks', () => runs >= 2)
     for (const task of tasks) await task.destroy()
-    const keys = () => client.keyTexts({ prefix: 'cron/tick/' }).toArray()
+    const keys = async () =>
+      (await client.keyTexts({ prefix: 'cron/tick/' }).toArray()).filter((key) => !key.endsWith('.balsa-job'))
     await until('the last release', async () => (await keys()).every((key) => key.endsWith('/done')))
     assert.equal((await keys()).length, runs)
     for (const key of await keys()) assert.match(key, /:\d\d\.000Z\/done$/)
   })
 
-  it('runs a NestJS job on one of two applications', async (t) => {
+  it('runs a NestJS job on one of two applications, and records it during a shutdown', async (t) => {
     run.push('NestJS')
     const tsconfigRaw = { compilerOptions: { experimentalDecorators: true } }
     const { code } = await transform(await readFile(join(dir, 'NestJS.ts')), { loader: 'ts', tsconfigRaw })
@@ -201,7 +203,9 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
       AppModule: Class
       Reports: Class
     }
-    const send = t.mock.method(Reports.prototype as { send(): void }, 'send')
+    let finish!: () => void
+    const sent = new Promise<void>((resolve) => (finish = resolve))
+    const send = t.mock.method(Reports.prototype as { send(): Promise<void> }, 'send', () => sent)
     process.env.BALSA_ENDPOINTS = cluster.addresses.join()
     const apps = await Promise.all(
       [1, 2].map(() => NestFactory.createApplicationContext(AppModule, { logger: false })),
@@ -209,13 +213,14 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     t.after(() => Promise.all(apps.map((app) => app.close())))
     const now = Date.now()
     t.mock.method(Date, 'now', () => now)
-    for (const app of apps) await app.get(SchedulerRegistry).getCronJob('report').fireOnTick()
-    await until(
-      'the end of both',
-      async () =>
-        (await client.keyTexts({ prefix: 'cron/report/' }).toArray()).join().endsWith('done') &&
-        (await client.count({ prefix: 'cron/report/' })) === 1,
-    )
+    for (const app of apps) void app.get(SchedulerRegistry).getCronJob('report').fireOnTick()
+    await until('the start of the job', () => send.mock.callCount() > 0)
+    const closed = Promise.all(apps.map((app) => app.close()))
+    const states = async () => (await jobsUnder(client, 'cron/report/')).map(({ state }) => state)
+    assert.deepEqual(await states(), ['running'])
+    finish()
+    await closed
+    assert.deepEqual(await states(), ['done'])
     assert.equal(send.mock.callCount(), 1)
   })
 

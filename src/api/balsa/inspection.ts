@@ -15,6 +15,7 @@ import {
   type LocksResponse,
   locksResponse,
   MAX_LISTED,
+  MAX_QUEUE_DEPTH,
 } from '../../wire/locks.ts'
 import type { ReadResponse } from '../../wire/reads.ts'
 import { leaseListMethod, locksMethod, usageMethod } from '../../wire/services.ts'
@@ -70,7 +71,8 @@ const LOCKS: Method<LocksRequest, LocksResponse> = {
   class: 'read',
   execute(request, { store }) {
     const { body } = request
-    const problem = rangeProblem('limit', body.limit, 1) ?? rangeProblem('waiters', body.waiters, 0)
+    const problem =
+      rangeProblem('limit', body.limit, 1) ?? rangeProblem('waiters', body.waiters, 0, MAX_QUEUE_DEPTH)
     if (problem !== undefined) return request.fail(problem)
     const addTimes = ({ locks, more }: LocksResponse): void => {
       const ids = locks.flatMap(({ queue }) => queue.map(({ lease }) => lease))

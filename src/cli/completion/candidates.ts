@@ -4,7 +4,7 @@ import { commandNameIn, expandAliases, placeAfter } from '../command-line.ts'
 import type { CliContext } from '../context.ts'
 import { ExitCode } from '../failure.ts'
 import { addCommands, type Commands, newProgram } from '../run.ts'
-import { keysFor } from './keys.ts'
+import { jobsAmong, keysFor } from './keys.ts'
 
 /** A completion for the word under the cursor. One that ends in `/` is a directory, and gets no trailing space. */
 export interface Candidate {
@@ -13,7 +13,7 @@ export interface Candidate {
 }
 
 /** The kind of word expected at a position in a command line. */
-type Expected = readonly Candidate[] | 'keys' | 'files'
+type Expected = readonly Candidate[] | 'keys' | 'jobs' | 'files'
 
 /** Operands are recognized by their names in the help, so new commands get completion automatically. */
 const KEY_NAMES = /^(?:keys?|prefix|from|to)$/
@@ -62,12 +62,13 @@ export async function candidatesFor(
 
   // `backup` takes a file or a subcommand.
   if (expected === 'files') return typed !== '' && subcommands.length > 0 ? subcommands : 'files'
-  if (expected === 'keys') {
+  if (expected === 'keys' || expected === 'jobs') {
     // Ignore errors such as an unreachable cluster, a missing permission or a bad option. The command itself will
     // report them.
     const keys = await keysFor(start, words, program, context).catch(() => [])
+    const names = expected === 'jobs' ? jobsAmong(keys) : keys
     // A key named `--prefix` must not turn into an option of another user's `delete`.
-    expected = keys.filter((key) => !takesOptions || !key.startsWith('-')).map((word) => ({ word }))
+    expected = names.filter((key) => !takesOptions || !key.startsWith('-')).map((word) => ({ word }))
   }
   return matching([...subcommands, ...expected], start).map((each) => ({ ...each, word: lead + each.word }))
 }
@@ -109,6 +110,7 @@ function operandOf({ registeredArguments: all }: Command, index: number): Expect
 
 function expectedFor(name: string, choices: readonly string[] | undefined): Expected {
   if (KEY_NAMES.test(name)) return 'keys'
+  if (name === 'job-id') return 'jobs'
   if (FILE_NAMES.test(name)) return 'files'
   return (choices ?? (name.includes('|') ? name.split('|') : [])).map((word) => ({ word }))
 }

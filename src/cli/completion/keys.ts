@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import type { Command } from 'commander'
 import type { ReadOptions } from '../../client/arguments.ts'
 import type { RolePermission } from '../../client/access-control.ts'
+import { jobIdOf } from '../../client/jobs/admin.ts'
 import type { Range } from '../../client/scan.ts'
 import { PermissionDeniedError } from '../../errors.ts'
 import type { CliClient, CliContext } from '../context.ts'
@@ -41,6 +42,12 @@ export async function keysFor(
   } finally {
     if (client !== context.shellClient) await client.close()
   }
+}
+
+/** Reduces a result of `keysFor` to the ids of jobs, and the directories that may contain others. */
+export function jobsAmong(keys: readonly string[]): string[] {
+  const ids = new Set(keys.flatMap((key) => jobIdOf(key) ?? []))
+  return [...ids, ...keys.filter((key) => key.endsWith('/') && !ids.has(key.slice(0, -1)))]
 }
 
 async function childrenOf(prefix: string, client: CliClient, options: ReadOptions): Promise<Uint8Array[]> {

@@ -12,6 +12,8 @@ import { firstInQueue } from '../queue.ts'
 import { checkJobId, isRecord, type JobClient, readDetails } from './keys.ts'
 
 export type { JobAttempt, JobFailure, JobInfo } from '../../wire/job-record.ts'
+/** @internal */
+export { JOB_STATES, jobIdOf, latestJobs } from '../../wire/job-record.ts'
 
 const CALL_OPTIONS = new Set(['timeoutMs', 'signal'])
 

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { CompactedError } from '../../errors.ts'
-import { ANY_USER, rangeOf } from '../../kv/access/permissions.ts'
+import { rangeOf } from '../../kv/access/permissions.ts'
 import { readUsage } from '../../api/balsa/inspection.ts'
 import { visibleLimits } from '../../api/balsa/limit-methods.ts'
 import { toError } from '../../wire/error-detail.ts'
@@ -20,14 +20,11 @@ import {
   sizesOf,
   stateOf,
 } from './fields.ts'
+import { readableKeys } from './readable.ts'
 import { ConsoleStore, prefixRange } from './store.ts'
 import { type Folder, type KeyState, PAGE_ROWS, type QuotaState } from './types.ts'
-import { nextTurn } from '../../clock.ts'
 
 const [SLASH, COLON] = [0x2f, 0x3a]
-
-/** The number of keys that a search reads before yielding to the event loop. */
-const SEARCH_BATCH_KEYS = 500
 
 /**
  * A search responds after this many batches. The browser requests the rest, so an abandoned search stops on its own.
@@ -38,25 +35,14 @@ const MAX_SEARCH_BATCHES = 100
  * Returns the methods that read keys. They read this node's applied state, which puts no load on the leader and still
  * works without a majority, when an operator needs it most. Only sizes and lease times need a leader.
  */
-export function keyReadMethods({
-  router,
-  replica,
-  clock,
-  config,
-}: ConsoleDeps): Methods<
+export function keyReadMethods(
+  deps: ConsoleDeps,
+): Methods<
   'listKeys' | 'searchKeys' | 'measureKeys' | 'readKey' | 'keyHistory' | 'keyChange' | 'leaseTimes'
 > {
+  const { router, replica, config } = deps
   const store = new ConsoleStore(router, 'stale')
-
-  function isAllowed({ user }: ConsoleCaller, access: 'read' | 'write', range: KeyRange): boolean {
-    return replica.accessControl.refusalOf(user, { ...ANY_USER, [access]: [range] }) === undefined
-  }
-
-  /** The parts of a range that the caller may read. The store rejects a range that extends beyond them. */
-  function readable(caller: ConsoleCaller, range: KeyRange): KeyRange[] {
-    if (isAllowed(caller, 'read', range)) return [range]
-    return replica.accessControl.permittedKeys(caller.user, 'read')?.within(range) ?? []
-  }
+  const { isAllowed, readable, batches } = readableKeys(deps, store)
 
   /**
    * Reads keys, without values, from a range that the caller may read. Queries the index directly if possible.
@@ -109,28 +95,6 @@ export function keyReadMethods({
       })
       .filter(({ prefix }) => prefix.startsWith(folder) || folder.startsWith(prefix))
       .sort((a, b) => b.ratio - a.ratio)
-  }
-
-  /** Yields the readable keys under a prefix, starting at `start`, one batch per event loop turn. */
-  async function* batches(
-    caller: ConsoleCaller,
-    prefix: Uint8Array,
-    start: Uint8Array,
-  ): AsyncGenerator<KeyEntry[]> {
-    let from = start
-    for (const range of readable(caller, prefixRange(prefix))) {
-      if (Buffer.compare(from, range.from) < 0) from = range.from
-      while (range.to === undefined || Buffer.compare(from, range.to) < 0) {
-        const query = { from, to: range.to, limit: SEARCH_BATCH_KEYS, keysOnly: true }
-        const { entries, more } = await store.range(caller, query)
-        const last = entries.at(-1)
-        if (last === undefined) break
-        yield entries
-        from = keyAfter(last.key)
-        await nextTurn(clock)
-        if (!more) break
-      }
-    }
   }
 
   /** Yields the readable keys and folders directly under a prefix, starting at `start`. */

@@ -1,10 +1,11 @@
 import { listLeases, listLocks } from '../../api/balsa/inspection.ts'
 import type { LeaseOwner } from '../../wire/leases.ts'
+import { type HeldLock, readHeldLocks, withTidyValue } from '../../wire/lock-holders.ts'
 import type { Contender } from '../../wire/locks.ts'
 import { keyString } from '../../wire/transaction.ts'
 import { parseBytes, parseLeaseIds } from '../keys/fields.ts'
 import type { ConsoleDeps, Methods } from '../method.ts'
-import type { ContenderRow, LocksApi, OwnerRow } from './types.ts'
+import type { ContenderRow, LockRow, LocksApi, OwnerRow } from './types.ts'
 
 /** The number of locks, and of leases, on a page. */
 const PAGE_ROWS = 20
@@ -20,17 +21,13 @@ export function lockMethods({ router }: ConsoleDeps): Methods<keyof LocksApi> {
       const [afterLease = 0n] =
         request.afterLease === '' ? [] : parseLeaseIds({ leases: [request.afterLease] })
       const expiringKeys = request.expiringKeys === true
+      const query = { prefix, after, limit: PAGE_ROWS, waiters: MAX_WAITERS }
       const [locks, leases] = await Promise.all([
-        listLocks(router, { prefix, after, limit: PAGE_ROWS, waiters: MAX_WAITERS }, caller),
+        readHeldLocks((each) => listLocks(router, each, caller), query),
         listLeases(router, { after: afterLease, limit: PAGE_ROWS, expiringKeys }, caller),
       ])
       return {
-        locks: locks.locks.map(({ name, queue: [holder, ...queue], waiters }) => ({
-          name: keyString(name),
-          holder: contenderRow(holder!),
-          queue: queue.map(contenderRow),
-          waiters,
-        })),
+        locks: locks.locks.map(lockRow),
         moreLocks: locks.more,
         leases: leases.leases.map(({ id, keys, owner, ...rest }) => ({
           ...rest,
@@ -43,6 +40,19 @@ export function lockMethods({ router }: ConsoleDeps): Methods<keyof LocksApi> {
         expiringKeys: leases.expiringKeys,
       }
     },
+  }
+}
+
+function lockRow({ name, permits, holders, waiters, waiterCount }: HeldLock): LockRow {
+  const [first, ...queue] = [...holders, ...waiters].map((each) => contenderRow(withTidyValue(each, permits)))
+  const holderCount = holders.length
+  return {
+    name: keyString(name),
+    permits,
+    holderCount,
+    holder: first!,
+    queue,
+    waiters: holderCount - 1 + waiterCount,
   }
 }
 

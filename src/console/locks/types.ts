@@ -30,9 +30,13 @@ export interface OwnerRow extends Omit<LeaseOwner, 'sinceMs'> {
 
 export interface LockRow {
   readonly name: Bytes
+  readonly permits: number
+  readonly holderCount: number
+  /** The first in line. */
   readonly holder: ContenderRow
-  /** The first waiters, in order. */
+  /** All other holders, and then the first waiters, in order. */
   readonly queue: readonly ContenderRow[]
+  /** The number behind the first in line, including the other holders and those that are not listed. */
   readonly waiters: number
 }
 

@@ -1,6 +1,7 @@
 import type { ComponentType } from 'preact'
 import { ClientsPage } from './clients/page.tsx'
 import { ClusterPage } from './cluster/page.tsx'
+import { JobsPage } from './jobs/page.tsx'
 import { KeysPage } from './keys/page.tsx'
 import { LocksPage } from './locks/page.tsx'
 import { RaftPage } from './raft/page.tsx'
@@ -22,5 +23,6 @@ export const PAGES: readonly Page[] = [
   { name: 'keys', title: 'Keys', key: 'k', View: KeysPage },
   { name: 'clients', title: 'Clients', key: 'i', View: ClientsPage },
   { name: 'locks', title: 'Locks', key: 'l', View: LocksPage },
+  { name: 'jobs', title: 'Jobs', key: 'j', View: JobsPage },
   { name: 'raft', title: 'Raft', key: 'r', View: RaftPage },
 ]

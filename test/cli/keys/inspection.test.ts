@@ -10,6 +10,8 @@ interface ListedLock {
   readonly key: string
   readonly kind: string | null
   readonly holder: Record<string, unknown>
+  readonly holders: unknown[]
+  readonly waiterCount: number
   readonly waiters: Record<string, unknown>[]
 }
 
@@ -94,6 +96,34 @@ describe('balsa du and balsa lock ls', () => {
     const limited = await run('lock', 'ls', '--limit', '1', '--waiters', '0')
     assert.match(limited.text, /\nls\/job +1 more\n$/)
     assert.match(limited.errors, /there are more/)
+  })
+
+  it('lock ls lists all holders of the largest semaphore, and its waiters', async () => {
+    const { client } = cluster
+    await using _first = await client.lock('pool', { permits: 1000 })
+    const leases = await Promise.all(Array.from({ length: 1011 }, () => client.lease({ ttlMs: 60_000 })))
+    await Promise.all(
+      leases.map(({ id }) => client.put(`pool/${BigInt(id).toString(16)}`, 'permits=1000', { leaseId: id })),
+    )
+    const { locks } = JSON.parse((await run('lock', 'ls', '--prefix', 'pool', '--json')).text) as {
+      locks: ListedLock[]
+    }
+    assert.deepEqual(
+      [locks[0]!.holders.length, locks[0]!.waiters.length, locks[0]!.waiterCount],
+      [1000, 10, 12],
+    )
+    const { text, errors } = await run('lock', 'ls', '--prefix', 'pool', '--waiters', '0')
+    assert.equal(text.match(/ holder /g)?.length, 1000)
+    assert.match(text, / 1,000 of 1,000 held\n[^=]*\npool +12 more\n$/)
+    assert.match(errors, /some waiters are not listed/)
+  })
+
+  it('LOCKED says that a semaphore has several holders', async () => {
+    await using _first = await cluster.client.lock('pair', { permits: 2 })
+    await using _second = await cluster.client.lock('pair', { permits: 2 })
+    await assert.rejects(cluster.client.lock('pair', { permits: 2, waitMs: 0 }), {
+      message: `lock "pair" is held by ${self}, the first of up to 2 holders`,
+    })
   })
 
   it('a lock can be named ls, and LOCKED names the holder', async () => {

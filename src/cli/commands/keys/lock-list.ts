@@ -1,4 +1,4 @@
-import { type Contender, InspectionClient, type LockStatus, permitsIn } from '../../../client/inspection.ts'
+import { type Contender, type HeldLock, InspectionClient, withTidyValue } from '../../../client/inspection.ts'
 import { formatCount } from '../../../format.ts'
 import { fitColumns, type FittedColumn } from '../../output/columns.ts'
 import { ExitCode } from '../../failure.ts'
@@ -43,12 +43,14 @@ export async function listLocks(
   const now = Date.now()
   const rows = locks.flatMap((lock) => rowsOf(lock, now))
   const columns = COLUMNS.map((column, i) => ({ ...column, cells: rows.map((cells) => cells[i] ?? '') }))
-  // Only elections and semaphores have values.
+  // Only elections, semaphores and jobs have values.
   const filled = columns.filter(({ cells }) => cells.length === 0 || cells.some((cell) => cell !== ''))
   const { context } = invocation
   const width = context.stdout.isTTY === true ? context.stdout.columns || 80 : Infinity
   const table = fitColumns(filled, width, createColors(context)).join('\n')
   await printTable(call, { locks: locks.map((lock) => jsonLock(lock, now)), more }, table)
+  if (locks.some((lock) => lock.waiters.length === waiters && lock.waiterCount > waiters))
+    await printExitReason(call, `some waiters are not listed, because --waiters is ${waiters}`)
   if (more) await printExitReason(call, 'there are more: give a longer prefix or a higher --limit')
   return ExitCode.Ok
 }
@@ -58,37 +60,34 @@ function ageOf({ owner }: Contender, now: number): number | undefined {
   return owner && Math.max(0, now - owner.sinceMs)
 }
 
-function rowsOf({ name, queue, waiters }: LockStatus, now: number): string[][] {
+function rowsOf({ name, permits, holders, waiters, waiterCount }: HeldLock, now: number): string[][] {
   const label = display(name, 'utf8')
-  const permits = permitsIn(queue[0]!.value)
-  const rows = queue.map((contender, position) => {
-    const { owner, token, lease, value, valueBytes } = contender
+  const usage = `${formatCount(holders.length)} of ${formatCount(permits)} held`
+  const rows = [...holders, ...waiters].map((contender, position) => {
+    const { owner, token, lease, value, valueBytes } = withTidyValue(contender, permits)
     const age = ageOf(contender, now)
+    const role = owner?.isElection === true ? 'leader' : 'holder'
+    // Not `display`, because truncation may have split a character.
+    const text = Buffer.from(value).toString() + (valueBytes > value.length ? '…' : '')
     return [
       label,
-      position >= permits
-        ? `waiter ${position + 1 - permits}`
-        : owner?.isElection === true
-          ? 'leader'
-          : 'holder',
+      position < holders.length ? role : `waiter ${position + 1 - holders.length}`,
       owner?.host ?? '-',
       `${owner?.pid ?? '-'}`,
       age === undefined ? '-' : formatRoundedDuration(age),
       `${token}`,
       `${lease}`,
       formatTimeLeft(contender),
-      // Not `display`, because truncation may have split a character.
-      Buffer.from(value).toString() + (valueBytes > value.length ? '…' : ''),
+      permits > 1 && position === 0 ? usage : text,
     ]
   })
-  const unlisted = waiters + 1 - queue.length
+  const unlisted = waiterCount - waiters.length
   if (unlisted > 0) rows.push([label, `${formatCount(unlisted)} more`])
   return rows
 }
 
-function jsonLock({ name, queue, waiters }: LockStatus, now: number): object {
-  const permits = permitsIn(queue[0]!.value)
-  const contenders = queue.map((contender) => {
+function jsonLock({ name, permits, holders, waiters, waiterCount }: HeldLock, now: number): object {
+  const contenders = [...holders, ...waiters].map((contender) => {
     const { owner, token, lease, ttlMs, leftMs, value, valueBytes } = contender
     return {
       host: owner?.host ?? null,
@@ -102,15 +101,15 @@ function jsonLock({ name, queue, waiters }: LockStatus, now: number): object {
       valueBytes,
     }
   })
-  const owner = queue[0]?.owner
+  const owner = holders[0]?.owner
   const kind = owner === undefined ? null : owner.isElection ? 'election' : 'lock'
   return {
     ...jsonKey(name, 'utf8'),
     kind,
     permits,
     holder: contenders[0],
-    holders: contenders.slice(0, permits),
-    waiters: contenders.slice(permits),
-    waiterCount: Math.max(0, waiters + 1 - permits),
+    holders: contenders.slice(0, holders.length),
+    waiters: contenders.slice(holders.length),
+    waiterCount,
   }
 }

@@ -6,7 +6,6 @@ import { escapeKey, unescapeKey } from '../keys/bytes.ts'
 import { pluralize } from '../keys/labels.ts'
 import { useLiveList } from '../live-list.tsx'
 import { type Column, KeyLink, Table, Untrusted } from '../table.tsx'
-import { permitsIn } from '../../../wire/lock-queue.ts'
 
 const POLL_MS = 2000
 
@@ -112,27 +111,8 @@ const LOCK_COLUMNS: readonly Column<LockRow>[] = [
       </>
     ),
   },
-  {
-    title: 'Holder',
-    kind: 'main',
-    cell: (lock) =>
-      [lock.holder, ...lock.queue.slice(0, otherHolders(lock))].map((holder) => (
-        <Contender key={holder.lease} contender={holder} />
-      )),
-  },
-  {
-    title: 'Waiters',
-    kind: 'main',
-    cell: (lock) => (
-      <Waiters
-        lock={{
-          ...lock,
-          queue: lock.queue.slice(otherHolders(lock)),
-          waiters: lock.waiters - otherHolders(lock),
-        }}
-      />
-    ),
-  },
+  { title: 'Holder', kind: 'main', cell: (lock) => <Holders lock={lock} /> },
+  { title: 'Waiters', kind: 'main', cell: (lock) => <Waiters lock={lock} /> },
   {
     title: 'Age',
     kind: 'number',
@@ -193,11 +173,6 @@ const LEASE_COLUMNS: readonly Column<LeaseRow>[] = [
   },
 ]
 
-/** The number of those behind the first in line that hold a semaphore too. */
-function otherHolders({ holder, waiters }: LockRow): number {
-  return Math.min(waiters, permitsIn(new TextEncoder().encode(holder.value)) - 1)
-}
-
 /** Tenths of a second would suggest more precision than a list that is refreshed every two seconds has. */
 function formatAge(ms: number): string {
   return ms < 60_000 ? `${Math.floor(ms / 1000)}s` : formatDuration(ms)
@@ -234,7 +209,27 @@ function Contender({
   )
 }
 
-function Waiters({ lock: { queue, waiters } }: { readonly lock: LockRow }) {
+function Holders({ lock: { holder, queue, holderCount, permits } }: { readonly lock: LockRow }) {
+  if (permits === 1) return <Contender contender={holder} />
+  return (
+    <details>
+      <summary>
+        {formatCount(holderCount)} of {formatCount(permits)} held
+      </summary>
+      <ol>
+        {[holder, ...queue].slice(0, holderCount).map((contender) => (
+          <li key={contender.lease}>
+            <Contender contender={contender} />
+          </li>
+        ))}
+      </ol>
+    </details>
+  )
+}
+
+function Waiters({ lock }: { readonly lock: LockRow }) {
+  const queue = lock.queue.slice(lock.holderCount - 1)
+  const waiters = lock.waiters - (lock.holderCount - 1)
   if (waiters === 0) return <span class="muted">none</span>
   return (
     <details>
