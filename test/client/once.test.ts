@@ -138,11 +138,11 @@ describe('runOnce', () => {
     const old = await client.lock('old')
     const waiting = client.runOnce('old', mustNotRun)
     await queued('old', 2)
-    await client.put('old/done', `${old.token}`)
+    const { revision } = await client.put('old/done', `${old.token}`)
     await old.release()
     assert.deepEqual(await waiting, { ran: false })
     assert.deepEqual(await jobs('old'), [
-      { id: 'old', state: 'done', token: old.token, lease: undefined, attempt: undefined },
+      { id: 'old', state: 'done', token: old.token, revision, lease: undefined, attempt: undefined },
     ])
   })
 

@@ -23,22 +23,28 @@ function rowsUnder(heading: string): string[][] {
 
 type ErrorClass = new (message: string) => errors.BalsaError | errors.StopError
 
+/** They have no code of their own. */
+const TASK_ERRORS = [errors.LockLostError, errors.TaskStoppedError, errors.JobNotRecordedError]
+
 const classes = Object.values<unknown>(errors).filter(
   (value): value is ErrorClass =>
-    typeof value === 'function' && value !== errors.BalsaError && value !== errors.StopError,
+    typeof value === 'function' &&
+    ![errors.BalsaError, errors.StopError, ...TASK_ERRORS].some((Class) => Class === value),
 )
 
 describe('docs/errors.md', () => {
   const codes = rowsUnder('Codes')
   const balsaErrors = classes
-    // It shares the code of its base class.
-    .filter((Class) => Class !== errors.LockLostError)
     .map((Class) => new Class(''))
     .filter((error) => error instanceof errors.BalsaError)
 
   it('has a row for every code, and no others', () => {
     assert.deepEqual(codes.map(([code]) => code).sort(), Object.keys(errors.GRPC_STATUS).sort())
     assert.deepEqual(balsaErrors.map(({ code }) => code).sort(), Object.keys(errors.GRPC_STATUS).sort())
+  })
+
+  it('names the errors of tasks', () => {
+    for (const { name } of TASK_ERRORS) assert.ok(text.includes(name), name)
   })
 
   for (const error of balsaErrors) {
