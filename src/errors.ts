@@ -78,6 +78,7 @@ export const DIAGNOSES = Object.freeze([
   'JOIN_UNSUPPORTED',
   'OLDER_RELEASE',
   'S3_UNAVAILABLE',
+  'PROCESS_PAUSED',
 ] as const)
 
 export type Diagnosis = (typeof DIAGNOSES)[number]

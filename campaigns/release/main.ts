@@ -168,7 +168,7 @@ async function followHints(name: string, program: string, typed = quote(program)
   await statusWhen(balsa, ({ nodes }) => nodes.some(({ pid }) => pid === node.child.pid))
   assert.match(readFileSync(`/proc/${node.child.pid}/environ`, 'utf8'), /MALLOC_ARENA_MAX=2/)
 
-  assert.doesNotMatch(await balsa('lock', 'job', '--', '/usr/bin/env'), /BALSA_EXECUTABLE|MALLOC_ARENA_MAX/)
+  assert.doesNotMatch(await balsa('lock', 'serve', '--', '/usr/bin/env'), /BALSA_EXECUTABLE|MALLOC_ARENA_MAX/)
 
   await balsa('backup', `${name}.balsa`)
   const restore = (args: string) => run(['sh', '-c', `${typed} restore ${name}.balsa ${args} 2>&1`], env)

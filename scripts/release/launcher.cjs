@@ -95,8 +95,10 @@ const main = join(directory, 'dist', 'cli', 'main.js')
 const args = process.argv.slice(2)
 // For hints, and for starting the nodes of a local cluster.
 process.env.BALSA_EXECUTABLE = process.execPath
+// Every option before the command except --json takes a value.
+const command = args.find((arg, i) => !arg.startsWith('-') && !/^--(?!json$)[^=]+$/.test(args[i - 1] ?? ''))
 // The allocator reads its settings only when a process starts.
-if (args.includes('serve') && process.env.MALLOC_ARENA_MAX === undefined && process.channel === undefined) {
+if (command === 'serve' && process.env.MALLOC_ARENA_MAX === undefined && process.channel === undefined) {
   const { execve } = /** @type {{ execve(file: string, args: string[], env: object): never }} */ (
     /** @type {unknown} */ (process)
   )

@@ -33,13 +33,7 @@ const SEA_FUSE = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
 const SEMI_SPACE = '--max-semi-space-size=8'
 
 /** The counterpart of launcher.cjs. */
-const DEBIAN_COMMAND = `#!/bin/sh
-case $0 in /*) self=$0 ;; *) self=$PWD/$0 ;; esac
-home=\${self%/*}/../lib/balsa
-export BALSA_EXECUTABLE="$self"
-case " $* " in *" serve "*) export MALLOC_ARENA_MAX="\${MALLOC_ARENA_MAX:-2}" ;; esac
-exec "$home/node" ${SEMI_SPACE} "$home/dist/cli/main.js" "$@"
-`
+const DEBIAN_COMMAND = readFileSync(new URL('launcher.sh', import.meta.url), 'utf8')
 
 const { version, description } = readJson(join(ROOT, 'package.json'))
 

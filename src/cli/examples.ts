@@ -17,7 +17,11 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   import: ['config.jsonl', 'settings.yaml --prefix app/ --dry-run'],
   watch: ['jobs/', "config/ --exec 'nginx -s reload'"],
   lock: ['deploy -- ./deploy.sh', 'nightly --wait 0s -- ./report.sh', 'builds --permits 4 -- make', 'ls'],
-  once: ['report/2027-01-31 -- ./report.sh', 'cleanup --remember 50m -- ./cleanup.sh'],
+  once: [
+    'migrations/42 --remember forever -- ./migrate.sh',
+    'report/2027-01-31 --remember 30d --lock report -- ./report.sh',
+    'cleanup --remember 50m -- ./cleanup.sh',
+  ],
   job: ['ls nightly/', 'forget nightly/2027-01-31'],
   'job ls': ['nightly/', '--state failed', 'nightly/ --limit 1 --json'],
   'job forget': ['nightly/2027-01-31'],

@@ -1,12 +1,20 @@
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { constants } from 'node:os'
-import { readdirSync, readFileSync } from 'node:fs'
+import { constants, tmpdir } from 'node:os'
+import { closeSync, openSync, readdirSync, readFileSync, unlinkSync, writeSync } from 'node:fs'
+import { join } from 'node:path'
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
+import type { Option } from 'commander'
 import { type CliContext, write } from './context.ts'
+import { durationOption } from './input/option-values.ts'
+import { Watchdog } from './job-watchdog.ts'
 import { DUPLICATE_SIGNAL_MS } from './signals.ts'
 
-/** Time between SIGTERM and SIGKILL, in milliseconds. Docker gives a container twice as long. */
+/** The default time between SIGTERM and SIGKILL, in milliseconds. Docker gives a container twice as long. */
 const GRACE_MS = 5000
+
+/** After Ctrl-Z, a command gets this many milliseconds to restore the terminal and suspend itself. */
+const SUSPEND_DELAY_MS = 100
 
 /**
  * The variable that holds the markers of a command and its enclosing commands, as in `balsa lock a -- balsa lock b --
@@ -20,12 +28,39 @@ const TERMINATION_SIGNALS = ['SIGTERM', 'SIGHUP', 'SIGINT', 'SIGQUIT'] as const
 /** Signals generated from the keyboard, such as by Ctrl-C. The terminal sends them to the command, too. */
 const KEYBOARD_SIGNALS: readonly string[] = ['SIGINT', 'SIGQUIT']
 
+/**
+ * The other signals that would kill this process. Faults such as SIGSEGV are left to the watchdog, because with a
+ * listener, a real one would repeat forever.
+ */
+const FORWARDED_SIGNALS = [
+  'SIGUSR1',
+  'SIGUSR2',
+  'SIGALRM',
+  'SIGVTALRM',
+  'SIGPROF',
+  'SIGABRT',
+  'SIGXCPU',
+  'SIGIO',
+  'SIGPWR',
+  'SIGSTKFLT',
+] as const
+
+const SUSPEND_SIGNALS = ['SIGTSTP', 'SIGTTIN', 'SIGTTOU'] as const
+
+export function graceOption(): Option {
+  const description = 'after a termination signal, give the command this long to exit before killing it'
+  return durationOption('--grace <duration>', description, 1, 0).default(GRACE_MS, '5s')
+}
+
 interface JobOptions {
   readonly context: CliContext
   /** Extra environment variables. */
   readonly env: Readonly<Record<string, string>>
   /** By default, the command inherits this process's standard input. */
   readonly input?: Uint8Array | undefined
+  readonly graceMs?: number
+  /** After exit code 0, wait this many milliseconds for a termination signal that reached the command first. */
+  readonly settleMs?: number
 }
 
 type Exit = [code: number | null, signal: NodeJS.Signals | null]
@@ -44,28 +79,24 @@ export class Job {
   /** Resolves when the command has exited. Rejects if it cannot be started. */
   readonly exited: Promise<JobResult>
   readonly #context: CliContext
-  readonly #descendants: Descendants
+  readonly #graceMs: number
+  /** If true, Ctrl-C is left to the command: an editor, for example, keeps running. */
+  readonly #isInteractive: boolean
+  #child: ChildProcess | undefined
+  #descendants: Descendants | undefined
+  #lastSignal: string | undefined
+  #firstSignalAt: number | undefined
+  #suspendTimer: NodeJS.Timeout | undefined
   /** When to kill any processes that are still running. */
   #killAt = Infinity
   #termination: Promise<void> | undefined
   #wake = (): void => {}
 
-  constructor([program, ...args]: readonly string[], { context, env, input }: JobOptions) {
-    const marker = randomUUID()
-    const markers = [process.env[MARKER_VARIABLE], marker].filter(Boolean).join(' ')
-    const child = spawn(program!, args, {
-      env: { ...process.env, ...env, [MARKER_VARIABLE]: markers },
-      stdio: [input === undefined ? 'inherit' : 'pipe', 'inherit', 'inherit'],
-    })
-    // The command is not required to read its input.
-    child.stdin?.on('error', () => {}).end(input)
-    this.#context = context
-    this.#descendants = new Descendants(child, marker)
-    const exit = new Promise<Exit>((resolve, reject) => {
-      child.once('error', reject)
-      child.once('exit', (...status) => resolve(status))
-    })
-    this.exited = this.#waitForExit(exit, input === undefined && context.stdin.isTTY === true)
+  constructor(command: readonly string[], options: JobOptions) {
+    this.#context = options.context
+    this.#graceMs = options.graceMs ?? GRACE_MS
+    this.#isInteractive = options.input === undefined && options.context.stdin.isTTY === true
+    this.exited = this.#run(command, options)
   }
 
   /**
@@ -74,39 +105,85 @@ export class Job {
    */
   terminate(graceMs: number): void {
     this.#killAt = Math.min(this.#killAt, performance.now() + graceMs)
-    this.#termination ??= this.#terminateAll()
+    this.#termination ??= this.#terminateAll(graceMs > 0 ? 'SIGTERM' : 'SIGKILL')
     this.#wake()
   }
 
-  /** @param isInteractive leave Ctrl-C to the command: an editor, for example, keeps running */
-  async #waitForExit(exit: Promise<Exit>, isInteractive: boolean): Promise<JobResult> {
-    let lastSignal: string | undefined
-    let firstSignalAt: number | undefined
-    const listeners = TERMINATION_SIGNALS.map((name) => {
-      const onSignal = (): void => {
-        lastSignal = name
-        if (isInteractive && KEYBOARD_SIGNALS.includes(name)) return
-        firstSignalAt ??= performance.now()
-        const isRepeated = performance.now() - firstSignalAt > DUPLICATE_SIGNAL_MS
-        this.terminate(isRepeated ? 0 : GRACE_MS)
-      }
-      this.#context.signals.on(name, onSignal)
-      return { name, heard: onSignal }
-    })
+  async #run(command: readonly string[], options: JobOptions): Promise<JobResult> {
+    const marker = randomUUID()
+    using watchdog = new Watchdog(marker)
+    const listeners = this.#listeners()
+    for (const [name, listener] of listeners) this.#context.signals.on(name, listener)
     try {
-      const [code, signal] = await exit
+      const child = start(command, marker, options)
+      this.#child = child
+      this.#descendants = new Descendants(child, marker)
+      watchdog.guard(child)
+      const [code, signal] = await new Promise<Exit>((resolve, reject) => {
+        child.once('error', reject)
+        child.once('exit', (...status) => resolve(status))
+      })
+      if (code === 0 && options.settleMs && this.#termination === undefined) {
+        await sleep(options.settleMs)
+        // Timers run before pending signals are delivered.
+        await nextTurn()
+      }
       // The command did not exit on its own, so it could not clean up its descendants.
-      if (signal !== null || lastSignal !== undefined) this.terminate(GRACE_MS)
+      if (signal !== null || this.#lastSignal !== undefined) this.terminate(this.#graceMs)
       await this.#termination
       // As in shells, a signal is reported as 128 plus its number.
-      return { exitCode: code ?? 128 + constants.signals[signal!], signal: lastSignal }
+      return { exitCode: code ?? 128 + constants.signals[signal!], signal: this.#lastSignal }
     } finally {
-      for (const { name, heard: onSignal } of listeners) this.#context.signals.off(name, onSignal)
+      clearTimeout(this.#suspendTimer)
+      for (const [name, listener] of listeners) this.#context.signals.off(name, listener)
     }
   }
 
-  async #terminateAll(): Promise<void> {
-    this.#signalAll()
+  #listeners(): ReadonlyMap<string, () => void> {
+    const listeners = new Map<string, () => void>()
+    for (const name of TERMINATION_SIGNALS) listeners.set(name, () => this.#onTermination(name))
+    if (process.platform === 'win32') return listeners
+    for (const name of FORWARDED_SIGNALS) listeners.set(name, () => this.#forward(name))
+    for (const name of SUSPEND_SIGNALS) {
+      const listener = (): void => {
+        clearTimeout(this.#suspendTimer)
+        this.#suspendTimer = setTimeout(() => this.#suspend(name, listener), SUSPEND_DELAY_MS)
+      }
+      listeners.set(name, listener)
+    }
+    return listeners.set('SIGCONT', () => clearTimeout(this.#suspendTimer))
+  }
+
+  #onTermination(name: NodeJS.Signals): void {
+    this.#lastSignal = name
+    if (this.#isInteractive && KEYBOARD_SIGNALS.includes(name)) return
+    this.#firstSignalAt ??= performance.now()
+    const isRepeated = performance.now() - this.#firstSignalAt > DUPLICATE_SIGNAL_MS
+    this.terminate(isRepeated ? 0 : this.#graceMs)
+  }
+
+  /** Avoids `child.kill`, which reports a missing permission like a failure to start. */
+  #forward(name: NodeJS.Signals): void {
+    const { pid, exitCode, signalCode } = this.#child!
+    if (pid !== undefined && exitCode === null && signalCode === null) send(pid, name)
+  }
+
+  /** A suspended process cannot renew its lock, so the command must not run in the meantime. */
+  #suspend(name: NodeJS.Signals, listener: () => void): void {
+    const suspended = this.#suspendAll()
+    this.#context.signals.off(name, listener)
+    // Returns once this process is resumed.
+    process.kill(process.pid, name)
+    this.#context.signals.on(name, listener)
+    // Overdue timers run first, and kill the command if its lock has expired.
+    setTimeout(() => resume(suspended), 1)
+  }
+
+  async #terminateAll(signal: NodeJS.Signals): Promise<void> {
+    // Without the suspension, a process could spawn a child that misses the signal.
+    const suspended = this.#suspendAll()
+    for (const pid of suspended) send(pid, signal)
+    resume(suspended)
     let hasWarned = false
     for (let pauseMs = 5; ; pauseMs = Math.min(2 * pauseMs, 100)) {
       const running = this.#running()
@@ -127,24 +204,76 @@ export class Job {
     }
   }
 
-  /** Sends SIGTERM to all processes. Suspends them all first, or one could spawn a child that misses the signal. */
-  #signalAll(): void {
+  #suspendAll(): readonly number[] {
     const stopped = new Set<number>()
     for (let found = this.#running(); found.length > 0;) {
       for (const pid of found) send(pid, 'SIGSTOP')
       for (const pid of found) stopped.add(pid)
       found = this.#running().filter((pid) => !stopped.has(pid))
     }
-    for (const pid of stopped) send(pid, 'SIGTERM')
-    // Resume children first, or their parents would see them suspended.
-    for (const pid of [...stopped].reverse()) send(pid, 'SIGCONT')
+    return [...stopped]
   }
 
   #running(): readonly number[] {
+    if (this.#descendants === undefined) return []
     const found = this.#descendants.running()
     // A process that starts during a listing may be missing from it, but not from the next one.
     return found.length > 0 ? found : this.#descendants.running()
   }
+}
+
+function start(
+  [program, ...args]: readonly string[],
+  marker: string,
+  { context, env, input }: JobOptions,
+): ChildProcess {
+  const markers = [process.env[MARKER_VARIABLE], marker].filter(Boolean).join(' ')
+  const inherited = [0, 1, 2, ...(context.descriptors ?? [])]
+  const stdio = new Array<number | 'ignore' | 'pipe'>(Math.max(...inherited) + 1).fill('ignore')
+  for (const fd of inherited) stdio[fd] = fd
+  const file = input && openInput(input)
+  if (input !== undefined) stdio[0] = file ?? 'pipe'
+  try {
+    const child = spawn(program!, args, {
+      env: { ...process.env, ...env, [MARKER_VARIABLE]: markers },
+      stdio,
+    })
+    // The command is not required to read its input.
+    child.stdin?.on('error', () => {}).end(input)
+    return child
+  } catch (error) {
+    // Node names the program only in the errors that it emits.
+    throw Object.assign(error as Error, { path: program })
+  } finally {
+    if (file !== undefined) closeSync(file)
+  }
+}
+
+/**
+ * Puts the input in a deleted file, in memory if possible. Node's pipes are sockets, which Linux cannot open as
+ * /dev/stdin.
+ * @returns the descriptor, or undefined if a socket has to do
+ */
+function openInput(input: Uint8Array): number | undefined {
+  if (process.platform !== 'linux') return undefined
+  for (const directory of ['/dev/shm', tmpdir()]) {
+    const path = join(directory, `balsa-${randomUUID()}`)
+    let fd: number | undefined
+    try {
+      fd = openSync(path, 'wx+', 0o600)
+      unlinkSync(path)
+      if (writeSync(fd, input, 0, input.length, 0) === input.length) return fd
+    } catch {
+      // The directory is missing, read-only or full.
+    }
+    if (fd !== undefined) closeSync(fd)
+  }
+  return undefined
+}
+
+/** Resumes children first, or their parents would see them suspended. */
+function resume(pids: readonly number[]): void {
+  for (const pid of pids.toReversed()) send(pid, 'SIGCONT')
 }
 
 function send(pid: number, signal: NodeJS.Signals): void {

@@ -11,6 +11,7 @@ import { accessAdvice } from './output/access-advice.ts'
 import { type CliClient, writeRaw, type Invocation, write } from './context.ts'
 import { escapeField } from './output/escape.ts'
 import { endpointsWarning, globalOptions, type GlobalOptions } from './global-options.ts'
+import type { Logger } from '../client/monitoring/reporter.ts'
 import type { ClusterStatus } from '../client/status.ts'
 import { messageOf } from './failure.ts'
 import { checkPrefixes } from './mistakes.ts'
@@ -42,6 +43,7 @@ export async function withClient(
   command: Command,
   invocation: Invocation,
   action: (call: Call) => Promise<number>,
+  logger?: Logger,
 ): Promise<void> {
   const { context } = invocation
   const options = globalOptions(command, context.env)
@@ -53,7 +55,16 @@ export async function withClient(
   const isBulk = isRangeRead || BULK_COMMANDS.has(command.name())
   const bulk = isBulk && !options.isTimeoutGiven && { waitForRateLimit: true }
   const client =
-    context.shellClient ?? (await context.connect({ endpoints, timeoutMs, tls, login, name, ...bulk }))
+    context.shellClient ??
+    (await context.connect({
+      endpoints,
+      timeoutMs,
+      tls,
+      login,
+      name,
+      ...bulk,
+      ...(logger && !options.json && { logger }),
+    }))
   const finished = new AbortController()
   const noMajority = new AbortController()
   let problem: UnavailableError | undefined
@@ -78,9 +89,19 @@ export async function withClient(
   }
 }
 
+/** An outage cannot cause these. A command that waits may get one long after the cluster has recovered. */
+const RESPONSE_CODES: ReadonlySet<BalsaError['code']> = new Set([
+  'LOCKED',
+  'COMPACTED',
+  'RESTORED',
+  'PERMISSION_DENIED',
+  'UNAUTHENTICATED',
+  'RESOURCE_EXHAUSTED',
+])
+
 /** Replaces an error from one node with the more informative problem found in the status of all nodes. */
 function withClusterProblem(error: unknown, { message, diagnosis }: UnavailableError): unknown {
-  if (!(error instanceof BalsaError)) return error
+  if (!(error instanceof BalsaError) || RESPONSE_CODES.has(error.code)) return error
   if (!error.outcomeUnknown) return new UnavailableError(message, { cause: error, diagnosis })
   return new OutcomeUnknownError(`${message}. The write may or may not have been applied`, { cause: error })
 }

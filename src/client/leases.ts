@@ -269,5 +269,7 @@ function renewalError({ id, ttlMs, refusal }: HeldLease, lateMs: number): BalsaE
   const cause = wasPaused
     ? 'this process was paused, or its event loop was blocked'
     : 'the cluster was unreachable or had no leader'
-  return new TimeoutError(`lease ${id} could not be renewed in time: ${cause}`)
+  return new TimeoutError(`lease ${id} could not be renewed in time: ${cause}`, {
+    diagnosis: wasPaused ? 'PROCESS_PAUSED' : undefined,
+  })
 }

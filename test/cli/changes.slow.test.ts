@@ -177,6 +177,8 @@ const ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
   'cli/habits': ['restore --moment'],
   'cli/keys/import': ['import --dry-run'],
   'cli/keys/lease': ['lease revoke'],
+  'cli/keys/once': ['once --lock --trust-exit-code --grace'],
+  'cli/keys/wrapped-command.slow': ['lock --grace', 'elect --grace'],
   'cluster/long/damage': ['recover --set-aside --rebuild'],
   'standby/recovery.slow': ['follow --prefix --promote --recopy'],
 }

@@ -3,7 +3,7 @@ import type { Command } from 'commander'
 import type { ChangeOptions, Member, MemberChange } from '../../../client/members.ts'
 import { UnavailableError } from '../../../errors.ts'
 import type { Invocation } from '../../context.ts'
-import { ExitCode } from '../../failure.ts'
+import { ExitCode, UnfinishedError } from '../../failure.ts'
 import { printExitReason, printTable, withClient, type Call } from '../../with-client.ts'
 import { type Cell, createColors, type Colors } from '../../output/terminal.ts'
 import { formatTable } from '../../output/columns.ts'
@@ -136,7 +136,10 @@ async function promoteWhenReady(
     try {
       return await call.client.changeMembers([{ action: 'voter', id }], { timeoutMs })
     } catch (error) {
-      if (!(error instanceof UnavailableError) || call.options.signal?.aborted) throw error
+      if (!(error instanceof UnavailableError) || call.options.signal?.aborted) {
+        const advice = `To finish, run \`balsa members promote ${id}\`.`
+        throw new UnfinishedError(`${id} was replaced, as a learner`, error, { advice })
+      }
       if (attempt % REPORT_ATTEMPTS.every === REPORT_ATTEMPTS.first)
         await warn(call.invocation.context, `waiting to promote ${id}: ${error.message}`)
       await sleep(RETRY_MS)

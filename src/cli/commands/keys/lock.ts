@@ -1,18 +1,37 @@
-import type { Command } from 'commander'
+import type { Command, Option } from 'commander'
 import type { Leadership, Lock } from '../../../client/locks.ts'
 import type { QueueOptions } from '../../../client/queue.ts'
 import { MAX_LISTED } from '../../../client/inspection.ts'
-import { BalsaError } from '../../../errors.ts'
+import { BalsaError, JobNotRecordedError, LockLostError } from '../../../errors.ts'
 import { type Invocation, write } from '../../context.ts'
 import { durationOption, integerParser, parseCount, MAX_TTL_DAYS } from '../../input/option-values.ts'
-import { ExitCode, UsageError } from '../../failure.ts'
+import {
+  ExitCode,
+  explain,
+  type Failure,
+  formatFailure,
+  messageOf,
+  STATUS_ADVICE,
+  UsageError,
+} from '../../failure.ts'
 import { type Call, printResult, withClient, printExitReason } from '../../with-client.ts'
-import { interruptible } from '../../signals.ts'
-import { Job } from '../../job.ts'
+import { InterruptedError, interruptible } from '../../signals.ts'
+import { graceOption, Job, type JobResult } from '../../job.ts'
 import type { LockListFlags } from './lock-list.ts'
 import { checkName } from '../../mistakes.ts'
+import { accessAdvice } from '../../output/access-advice.ts'
+import { formatRoundedDuration } from '../../input/values.ts'
+import type { Logger } from '../../../client/monitoring/reporter.ts'
+import { quote } from '../../input/shell-words.ts'
+
+/** A supervisor signals the processes of a service one by one, within this many milliseconds. */
+const SIGNAL_SPREAD_MS = 100
+
+/** During an outage, a waiter reports at most once in this many milliseconds. */
+const REPORT_INTERVAL_MS = 60_000
 
 interface HoldOptions {
+  readonly grace: number
   readonly ttl: number
   readonly wait?: number
   readonly value?: string
@@ -48,7 +67,7 @@ export function addLock(program: Command, invocation: Invocation): void {
   command.action(
     async (name: string, commandArgs: string[], flags: HoldOptions & LockListFlags & { prefix?: string }) => {
       const isGiven = (option: string): boolean => command.getOptionValueSource(option) === 'cli'
-      if (name === 'ls' && commandArgs.length === 0 && !['ttl', 'wait', 'permits'].some(isGiven)) {
+      if (name === 'ls' && commandArgs.length === 0 && !['ttl', 'wait', 'grace', 'permits'].some(isGiven)) {
         const { listLocks } = await import('./lock-list.ts')
         return withClient(command, invocation, (call) =>
           interruptible(invocation.context.signals, (signal) =>
@@ -69,52 +88,103 @@ export function addLock(program: Command, invocation: Invocation): void {
           name,
           flags.permits ? { ...options, permits: flags.permits } : options,
         )
-        return await run(call, commandArgs, lock, options)
+        return await runHolding(call, commandArgs, lock, flags, options.signal)
       })
     },
   )
 }
 
-/** Keeps a command that failed from being recorded as finished. */
+interface OnceFlags extends HoldOptions {
+  readonly remember?: number
+  readonly lock?: string
+  readonly trustExitCode?: boolean
+}
+
+/** Keeps a command from being recorded as finished. The message becomes the job's last failure. */
 class CommandFailure extends Error {}
 
 /** `balsa once ID -- CMD …`: runs a command unless it has already succeeded under this id. */
 export function addOnce(program: Command, invocation: Invocation): void {
   const command = addHoldOptions(program.command('once'))
     .description(
-      'run a command on only one of many machines; the others wait, and exit with 0 once it has succeeded. If it fails ' +
-        'or its machine dies, the next one runs it, so it can run twice. Sets $BALSA_LOCK_TOKEN to the fencing token',
+      'run a command on only one of many machines; the others wait, and exit with 0 once it has succeeded. If it fails, ' +
+        'is told to stop or its machine dies, the next one runs it, so it can run twice. It also runs again once its ' +
+        'record expires, by default after a day, or after `balsa job forget`. Sets $BALSA_LOCK_TOKEN to the fencing token',
     )
     .usage('[options] <id> -- <command> [arguments...]')
     .argument('<id>', 'names this run of the job, such as report/2027-01-31')
     .argument('<command...>')
-    .addOption(
-      durationOption(
-        '--remember <duration>',
-        'skip the command for this long after it has succeeded (default: 1d)',
-        MAX_TTL_DAYS,
-      ),
-    )
-  command.action((id: string, commandArgs: string[], flags: HoldOptions & { readonly remember?: number }) =>
-    withInterruptibleClient(command, invocation, flags, async (call, options) => {
-      let exitCode: number = ExitCode.Ok
-      const task = async (lock: Lock): Promise<void> => {
-        exitCode = await run(call, commandArgs, lock, options)
-        if (exitCode !== ExitCode.Ok) throw new CommandFailure()
-      }
-      try {
-        const { ran } = await call.client.runOnce(id, task, { ...options, rememberMs: flags.remember })
-        if (!ran)
-          await printExitReason(
-            call,
-            `skipped: ${id} has already run. To run it again, delete the key ${id}/done`,
-          )
-      } catch (error) {
-        if (!(error instanceof CommandFailure)) throw error
-      }
-      return exitCode
-    }),
+    .addOption(rememberOption())
+    .option('--lock <name>', 'also hold this lock, so that jobs with different ids do not overlap')
+    .option('--trust-exit-code', 'record exit code 0 as success even if the command was told to stop')
+  command.action((id: string, commandArgs: string[], flags: OnceFlags) =>
+    withInterruptibleClient(command, invocation, flags, (call, options) =>
+      runOnce(call, id, commandArgs, flags, options),
+    ),
   )
+}
+
+function rememberOption(): Option {
+  const description = 'skip the command for this long after it has succeeded, or "forever" (default: 1d)'
+  const option = durationOption('--remember <duration>', description, MAX_TTL_DAYS)
+  const parseDuration = option.parseArg!.bind(option)
+  return option.argParser((text) => (text === 'forever' ? Infinity : parseDuration(text, 0)))
+}
+
+async function runOnce(
+  call: Call,
+  id: string,
+  commandArgs: readonly string[],
+  flags: OnceFlags,
+  options: AcquireOptions,
+): Promise<number> {
+  let outcome: Outcome | undefined
+  const task = async (lock: Lock): Promise<void> => {
+    options.signal.throwIfAborted()
+    outcome = await run(call, commandArgs, lock, flags, flags.trustExitCode ? 0 : SIGNAL_SPREAD_MS)
+    const stop = stopFailure(outcome)
+    if (outcome.exitCode !== 0 || (stop !== undefined && !flags.trustExitCode))
+      throw new CommandFailure(stop?.message ?? `exited with code ${outcome.exitCode}`)
+    lock.markFinished()
+  }
+  const job = `job ${JSON.stringify(id)}`
+  try {
+    await call.client.runOnce(id, task, { ...options, rememberMs: flags.remember, lock: flags.lock })
+  } catch (error) {
+    if (error instanceof JobNotRecordedError || error instanceof LockLostError) {
+      const advice = 'The command succeeded. Check `balsa job ls` before you repeat it.'
+      return report(call, { ...explain(error), exitCode: ExitCode.Unavailable, ran: true, advice })
+    }
+    if (outcome === undefined || !(error instanceof CommandFailure)) throw error
+    const stop = stopFailure(outcome)
+    if (stop === undefined) return outcome.exitCode
+    return reportRun(call, stop, `${job} ran, but was told to stop, so it is not recorded and may run again`)
+  }
+  if (outcome?.loss !== undefined)
+    return reportRun(call, lossFailure(outcome.loss), `${job} ran and is recorded`)
+  if (outcome === undefined && !call.options.json) {
+    const advice = `To run it again, use \`balsa job forget ${quote(id)}\``
+    await printExitReason(
+      call,
+      `skipped: ${id} has already run, and its record ${await expiryOf(call, id)}. ${advice}`,
+    )
+  }
+  return ExitCode.Ok
+}
+
+/** A failed lookup only makes the text less precise. */
+async function expiryOf({ client, options: { timeoutMs } }: Call, id: string): Promise<string> {
+  try {
+    const record = await client.get(`${id}/done`, { timeoutMs })
+    if (record !== undefined) {
+      if (record.lease === undefined) return 'never expires'
+      const [lease] = await client.leases({ ids: [record.lease], timeoutMs })
+      if (lease !== undefined) return `expires in ${formatRoundedDuration(lease.leftMs)}`
+    }
+  } catch (error) {
+    if (!(error instanceof BalsaError)) throw error
+  }
+  return 'expires as set by --remember'
 }
 
 /**
@@ -141,13 +211,12 @@ export function addElect(program: Command, invocation: Invocation): void {
           'To list elections, use `balsa lock ls`',
         )
       await using leadership = await call.client.elect(name, { value: flags.value ?? '', ...options })
-      if (commandArgs.length > 0) return await run(call, commandArgs, leadership, options)
+      if (commandArgs.length > 0) return await runHolding(call, commandArgs, leadership, flags, signal)
       const { token } = leadership
       await printResult(call, { token }, `elected (token ${token})`)
       await aborted(AbortSignal.any([leadership.signal, signal]))
       signal.throwIfAborted()
-      await reportLoss(call)
-      return ExitCode.Unavailable
+      return await report(call, lossFailure(leadership.signal.reason as BalsaError))
     }),
   )
 }
@@ -168,6 +237,7 @@ function addHoldOptions(command: Command): Command {
         0,
       ),
     )
+    .addOption(graceOption())
 }
 
 type AcquireOptions = QueueOptions & { readonly ttlMs: number; readonly signal: AbortSignal }
@@ -179,46 +249,118 @@ function withInterruptibleClient(
   { ttl: ttlMs, wait: waitMs }: HoldOptions,
   action: (call: Call, options: AcquireOptions) => Promise<number>,
 ): Promise<void> {
-  return withClient(command, invocation, (call) =>
-    interruptible(
-      invocation.context.signals,
-      (signal) => action(call, { ttlMs, signal, ...(waitMs !== undefined && { waitMs }) }),
-      { withHangup: true },
-    ),
+  return withClient(
+    command,
+    invocation,
+    (call) =>
+      interruptible(
+        invocation.context.signals,
+        (signal) => action(call, { ttlMs, signal, ...(waitMs !== undefined && { waitMs }) }),
+        { withHangup: true },
+      ),
+    queueLogger(invocation),
   )
 }
 
-/** Runs a command for as long as the lock is held. Resolves to its exit code once it is safe to release the lock. */
-async function run(
+/** Prints the library's warnings about a queue, such as that a waiter has lost its place. */
+function queueLogger({ context }: Invocation): Logger {
+  let reportedAt = -Infinity
+  const warn = (fields: { readonly err?: unknown }, message: string): void => {
+    const isAboutQueue = 'lock' in fields || 'election' in fields
+    if (!isAboutQueue || performance.now() - reportedAt < REPORT_INTERVAL_MS) return
+    reportedAt = performance.now()
+    void write(context.stderr, `balsa: ${message}: ${explain(fields.err).message}\n`)
+  }
+  const ignore = (): void => {}
+  return { debug: ignore, info: ignore, warn, error: ignore }
+}
+
+interface Outcome extends JobResult {
+  /** The cause, if the lock was lost while the command ran. */
+  readonly loss: BalsaError | undefined
+}
+
+/** Runs the command of `lock` or `elect`, and resolves to the exit code. */
+async function runHolding(
   call: Call,
   commandArgs: readonly string[],
   held: Lock | Leadership,
-  { ttlMs, signal }: AcquireOptions,
+  flags: HoldOptions,
+  signal: AbortSignal,
 ): Promise<number> {
   signal.throwIfAborted()
+  const { exitCode, loss } = await run(call, commandArgs, held, flags)
+  return loss === undefined
+    ? exitCode
+    : reportRun(call, lossFailure(loss), 'the command ran, but may not have finished')
+}
+
+/** Runs a command for as long as the lock is held. Resolves once it is safe to release the lock. */
+async function run(
+  call: Call,
+  commandArgs: readonly string[],
+  { token, signal }: Lock | Leadership,
+  { ttl, grace }: HoldOptions,
+  settleMs = 0,
+): Promise<Outcome> {
+  signal.throwIfAborted()
   const { context } = call.invocation
-  const job = new Job(commandArgs, { context, env: { BALSA_LOCK_TOKEN: `${held.token}` } })
-  const onLost = (): void => {
-    // If the cluster was unreachable, a tenth of the TTL remains. Half of that is reserved for clock drift.
-    const hasTimeLeft = held.signal.reason instanceof BalsaError && held.signal.reason.code === 'TIMEOUT'
-    job.terminate(hasTimeLeft ? ttlMs / 20 : 0)
-    void reportLoss(call)
-  }
-  held.signal.addEventListener('abort', onLost)
-  if (held.signal.aborted) onLost()
+  const env = { BALSA_LOCK_TOKEN: `${token}` }
+  const job = new Job(commandArgs, { context, env, graceMs: grace, settleMs })
+  // Of the tenth of the TTL that remains, half is reserved for clock drift.
+  const onLost = (): void => job.terminate(mayHaveSuccessor(signal.reason as BalsaError) ? 0 : ttl / 20)
+  signal.addEventListener('abort', onLost)
   try {
-    const { exitCode } = await job.exited
-    return held.signal.aborted ? ExitCode.Unavailable : exitCode
+    return { ...(await job.exited), loss: signal.reason as BalsaError | undefined }
   } finally {
-    held.signal.removeEventListener('abort', onLost)
+    signal.removeEventListener('abort', onLost)
   }
 }
 
-function reportLoss({ invocation }: Call): Promise<void> {
-  return write(
-    invocation.context.stderr,
-    'balsa: lost the lock or leadership: the cluster was unreachable for too long, or the key was deleted\n',
-  )
+function mayHaveSuccessor({ code, diagnosis }: BalsaError): boolean {
+  return code === 'ABORTED' || code === 'RESTORED' || diagnosis === 'PROCESS_PAUSED'
+}
+
+/** Undefined unless the command was told to stop. */
+function stopFailure({ exitCode, signal, loss }: Outcome): Failure | undefined {
+  if (loss !== undefined) return lossFailure(loss)
+  if (signal === undefined) return undefined
+  const failure = explain(new InterruptedError(signal))
+  if (exitCode !== 0) return { ...failure, exitCode }
+  return {
+    ...failure,
+    advice: 'If the command exits with 0 only when all its work is done, pass --trust-exit-code.',
+  }
+}
+
+const LOSS_ADVICE: Readonly<Partial<Record<BalsaError['code'], string>>> = Object.freeze({
+  TIMEOUT: `To outlast longer outages, raise --ttl. ${STATUS_ADVICE}`,
+  UNAUTHENTICATED: 'Use credentials that outlast the command, or keep a fresh token in BALSA_TOKEN_FILE.',
+  PERMISSION_DENIED: 'Ask an administrator to restore the permission: see `balsa help role`.',
+})
+
+function lossFailure(loss: BalsaError): Failure {
+  const advice =
+    loss.diagnosis === 'PROCESS_PAUSED'
+      ? 'To outlast longer pauses, raise --ttl.'
+      : (LOSS_ADVICE[loss.code] ?? accessAdvice(loss) ?? 'Run `balsa lock ls` to see who holds it now.')
+  const message = `lost the lock or leadership: ${messageOf(loss)}`
+  return { ...explain(loss), exitCode: ExitCode.Unavailable, message, advice }
+}
+
+function reportRun(call: Call, failure: Failure, result: string): Promise<number> {
+  return report(call, {
+    ...failure,
+    message: `${failure.message}; ${result}`,
+    outcomeUnknown: true,
+    ran: true,
+  })
+}
+
+/** Prints a failure and resolves to its exit code. If it were thrown, an earlier signal or outage would replace it. */
+async function report({ invocation, options }: Call, failure: Failure): Promise<number> {
+  await write(invocation.context.stderr, formatFailure(failure, options.json))
+  return failure.exitCode
 }
 
 function aborted(signal: AbortSignal): Promise<void> {

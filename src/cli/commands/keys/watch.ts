@@ -3,7 +3,7 @@ import type { Change } from '../../../client/results.ts'
 import { type CliContext, type Invocation, print, write } from '../../context.ts'
 import { parseRevision } from '../../input/option-values.ts'
 import { type Destination, escapeField } from '../../output/escape.ts'
-import { ExitCode, UsageError } from '../../failure.ts'
+import { ExitCode, UnfinishedError, UsageError } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
 import { withClient } from '../../with-client.ts'
 import { InterruptedError } from '../../signals.ts'
@@ -16,13 +16,16 @@ import {
   type NotationFlags,
   notationOf,
 } from '../../input/values.ts'
-import { Job, type JobResult } from '../../job.ts'
+import { graceOption, Job, type JobResult } from '../../job.ts'
+import { BalsaError } from '../../../errors.ts'
+import { accessAdvice } from '../../output/access-advice.ts'
 
 const NO_BYTES = new Uint8Array(0)
 
 interface WatchCommandOptions extends NotationFlags {
   readonly fromRevision?: number
   readonly exec?: string
+  readonly grace: number
 }
 
 /** `balsa watch [P]`: prints a line or runs a command for each change as it happens. */
@@ -43,7 +46,10 @@ export function addWatch(program: Command, invocation: Invocation): void {
       'run this shell command for each change, one at a time, with $BALSA_TYPE (put or delete), ' +
         '$BALSA_KEY and $BALSA_REVISION set and the value on standard input',
     )
+    .addOption(graceOption())
   addNotationOptions(command).action(async (prefixArg: string, flags: WatchCommandOptions) => {
+    if (flags.exec === undefined && command.getOptionValueSource('grace') === 'cli')
+      throw new UsageError('--grace requires --exec')
     const notation = notationOf(flags)
     const prefix = decode(prefixArg, notation)
     const { stdout } = invocation.context
@@ -52,26 +58,14 @@ export function addWatch(program: Command, invocation: Invocation): void {
       // the prefix can also read this key.
       const { revision } = await client.read([prefix.length > 0 ? prefix : '-'], callOptions(options))
       const watch = client.watch({ prefix }, { fromRevision: flags.fromRevision ?? revision + 1 })
+      if (flags.exec !== undefined) return runForEach(watch, flags.exec, flags, invocation.context)
       for await (const change of watch) {
-        if (flags.exec !== undefined) {
-          const { exitCode, signal } = await run(flags.exec, change, notation, invocation.context)
-          if (exitCode === 0 && signal === undefined) continue
-          const code = exitCode || new InterruptedError(signal!).exitCode
-          // Rerunning the command from this revision misses no change.
-          const resumeHint = `resume with --from-revision ${change.revision}`
-          await write(
-            invocation.context.stderr,
-            `balsa: ${signal === undefined ? `the command exited with code ${code}` : `interrupted by ${signal}`}; ${resumeHint}\n`,
-          )
-          return code
-        } else {
-          const line = options.json
-            ? JSON.stringify(jsonChange(change, notation))
-            : formatChange(change, notation, stdout)
-          await print(stdout, `${line}\n`)
-          // For example, `balsa watch | head -1`.
-          if (stdout.destroyed) break
-        }
+        const line = options.json
+          ? JSON.stringify(jsonChange(change, notation))
+          : formatChange(change, notation, stdout)
+        await print(stdout, `${line}\n`)
+        // For example, `balsa watch | head -1`.
+        if (stdout.destroyed) break
       }
       return ExitCode.Ok
     })
@@ -87,19 +81,48 @@ function formatChange(
   return `${revision}\t${escapeField(display(key, notation), destination)}\t${escapeField(value, destination)}`
 }
 
+/** Runs the `--exec` command until it fails or is interrupted. Resolves to the exit code. */
+async function runForEach(
+  changes: AsyncIterable<Change>,
+  command: string,
+  flags: WatchCommandOptions,
+  context: CliContext,
+): Promise<number> {
+  let lastRevision: number | undefined
+  try {
+    for await (const change of changes) {
+      const { exitCode, signal } = await run(command, change, flags, context)
+      lastRevision = change.revision
+      if (exitCode === 0 && signal === undefined) continue
+      const cause =
+        signal === undefined ? `the command exited with code ${exitCode}` : `interrupted by ${signal}`
+      // Rerunning the command from this revision misses no change.
+      await write(context.stderr, `balsa: ${cause}; resume with --from-revision ${lastRevision}\n`)
+      return exitCode || new InterruptedError(signal!).exitCode
+    }
+    return ExitCode.Ok
+  } catch (error) {
+    if (lastRevision === undefined || !(error instanceof BalsaError)) throw error
+    const done = `the command ran for changes up to revision ${lastRevision}`
+    throw new UnfinishedError(done, error, { advice: accessAdvice(error) ?? '', ran: true })
+  }
+}
+
 /** Runs the `--exec` command for one change. */
 async function run(
   command: string,
   change: Change,
-  notation: Notation,
+  flags: WatchCommandOptions,
   context: CliContext,
 ): Promise<JobResult> {
+  const notation = notationOf(flags)
   const { type, key, revision, entry } = change
   // Environment variables cannot contain a null byte.
   const name = display(key, key.includes(0) ? 'hex' : notation)
   const env = { BALSA_TYPE: type, BALSA_KEY: name, BALSA_REVISION: `${revision}` }
   try {
-    return await new Job(['sh', '-c', command], { context, env, input: entry?.value ?? NO_BYTES }).exited
+    const input = entry?.value ?? NO_BYTES
+    return await new Job(['sh', '-c', command], { context, env, input, graceMs: flags.grace }).exited
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'E2BIG') throw error
     // Linux allows 128 KiB per variable, which a 64 KiB key exceeds in hexadecimal but not in base64.

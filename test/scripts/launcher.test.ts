@@ -1,0 +1,25 @@
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, it } from 'node:test'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
+
+describe("the Debian package's launcher", { skip: process.platform === 'win32' }, () => {
+  it('limits the allocator only for a node, and leaves other variables alone', () => {
+    const cwd = temporaryDirectory()
+    for (const path of ['bin', 'lib/balsa']) mkdirSync(join(cwd, path), { recursive: true })
+    copyFileSync(new URL('../../scripts/release/launcher.sh', import.meta.url), join(cwd, 'bin/balsa'))
+    writeFileSync(join(cwd, 'lib/balsa/node'), '#!/bin/sh\necho "$home$MALLOC_ARENA_MAX"', { mode: 0o755 })
+    const run = (line: string): string =>
+      execFileSync('/bin/sh', ['bin/balsa', ...line.split(' ')], {
+        cwd,
+        env: { home: 'mine' },
+        encoding: 'utf8',
+      })
+    for (const line of ['serve', '--json serve --id n1', '--timeout 1s --user=a serve'])
+      assert.equal(run(line), 'mine2\n', line)
+    for (const line of ['lock a -- npm run serve', 'elect serve', '--user serve lock', '--help', '--json'])
+      assert.equal(run(line), 'mine\n', line)
+  })
+})
