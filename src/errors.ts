@@ -75,6 +75,7 @@ export const DIAGNOSES = Object.freeze([
   'CALLER_UNKNOWN',
   'CALLER_UNBOUND',
   'METHOD_UNKNOWN',
+  'COMMAND_UNKNOWN',
   'JOIN_UNSUPPORTED',
   'OLDER_RELEASE',
   'S3_UNAVAILABLE',
@@ -206,6 +207,22 @@ export class InvalidArgumentError extends BalsaError {
   }
 }
 
+/** An increment would have crossed its `min` or `max`, so the call changed nothing. */
+export class OutOfBoundsError extends InvalidArgumentError {
+  /** The counter's key, as UTF-8 text. */
+  readonly keyText: string
+  /** The counter's unchanged value. A bigint only if it is not a safe integer. */
+  readonly value: number | bigint
+  readonly bound: 'min' | 'max'
+
+  constructor(message: string, counter: Pick<OutOfBoundsError, 'keyText' | 'value' | 'bound'>) {
+    super(message)
+    this.keyText = counter.keyText
+    this.value = counter.value
+    this.bound = counter.bound
+  }
+}
+
 /** A limit was reached, such as on pending writes, sessions or bytes. */
 export class ResourceExhaustedError extends BalsaError {
   readonly code = 'RESOURCE_EXHAUSTED'
@@ -322,6 +339,7 @@ const BRANDED_CLASSES = {
   TimeoutError,
   OutcomeUnknownError,
   InvalidArgumentError,
+  OutOfBoundsError,
   ResourceExhaustedError,
   SessionExpiredError,
   CompactedError,

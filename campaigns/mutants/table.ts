@@ -1,3 +1,4 @@
+import { COUNTERS } from './table/counters.ts'
 import { DURABILITY } from './table/durability.ts'
 import { ELECTIONS } from './table/elections.ts'
 import { FAST_WRITES } from './table/fast-writes.ts'
@@ -37,6 +38,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...MEMORY,
   ...COMPACTION,
   ...TRANSACTIONS,
+  ...COUNTERS,
   ...LEASES,
   ...PERMISSIONS,
   ...SERVING,

@@ -117,6 +117,7 @@ class Run {
     this.#expectWork()
     this.#expectLocks()
     this.#expectService()
+    this.#expectCounters()
     this.#expectNoLease()
     this.#expectExpiryDespiteElections()
     this.#expectIdleSessionsClosed()
@@ -217,6 +218,17 @@ class Run {
     if (swarm === undefined) return
     this.#within(plan.timeoutMs, () => swarm.bulkWriter?.isDone !== false && swarm.counters?.isDone !== false)
     swarm.operator.mayDeleteKeys = true
+  }
+
+  /** Every kind of increment and update succeeds. */
+  #expectCounters(): void {
+    const counters = this.#world.swarm?.counters
+    if (counters === undefined) return
+    counters.probe()
+    // As for a put, history that a client was paging through may be what fills the memory.
+    if (this.#within(RECOVERY_MS + HOLD_MS, () => counters.unserved.size === 0)) return
+    const [[kind, reason] = []] = counters.unserved
+    this.#world.broken('liveness', `no ${kind} succeeded after the faults ended: ${reason}`)
   }
 
   /** Every client can write. */

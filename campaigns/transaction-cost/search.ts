@@ -156,6 +156,7 @@ function groupOf(
         { subject: 'version', comparison: 'greater', with: 0 },
         { subject: 'modRevision', comparison: 'less', with: 1_000_000 },
         { subject: 'value', comparison: 'missingOrNotEqual', with: bytes('other') },
+        { subject: 'integer', comparison: 'atLeast', with: bytes('0') },
       ])
       const conditions = times(count, (i) => ({ ...rangeOf(i), ...test }))
       const nested: Transaction = { conditions, then: [put(`new/done${number}`)], otherwise: [] }

@@ -9,7 +9,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   count: ['jobs/'],
   delete: ['greeting', 'jobs/ --prefix'],
   cas: ['greeting hello goodbye', 'owner --absent ada', 'greeting --if-revision 12 goodbye'],
-  incr: ['visits', 'stock -3', 'failures/ada --ttl 15m'],
+  incr: ['visits', 'stock -3 --min 0', 'failures/ada --ttl 15m'],
   transaction: [`'{"if":[{"key":"a","value":"1"}],"then":[{"delete":"a"}]}'`, '- < transaction.json'],
   copy: ['config/ config-old/'],
   move: ['jobs/ done/'],

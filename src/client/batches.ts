@@ -4,6 +4,7 @@ import { type CallOptions, checkFunction, checkOptions, type SizeLimits } from '
 import type { DeletedRange } from './results.ts'
 import { keyRange, type Range, type ScanOptions } from './scan.ts'
 import { type Runtime, pause } from './runtime.ts'
+import type { CompositeCall } from './composite-call.ts'
 
 /** Other writes wait for one batch, which takes a few milliseconds. Larger ones are hardly faster in total. */
 const DEFAULT_BATCH_SIZE = 1000
@@ -40,6 +41,7 @@ export async function deleteInBatches(
   limits: SizeLimits,
   runtime: Runtime,
   options: BatchOptions | undefined,
+  outer: CompositeCall,
 ): Promise<BatchProgress> {
   const { batchSize = DEFAULT_BATCH_SIZE, onProgress, ...call } = checkOptions(options, BATCH_OPTIONS) ?? {}
   if (!Number.isSafeInteger(batchSize) || batchSize < 1)
@@ -54,7 +56,11 @@ export async function deleteInBatches(
     const end = count < batchSize ? undefined : keyAfter(last)
     const batch = await client.deleteRange({ from, to: end ?? to }, call)
     const progress = { deleted: (deleted += batch.deleted), revision: batch.revision }
-    onProgress?.(progress)
+    try {
+      onProgress?.(progress)
+    } catch (error) {
+      throw outer.exempt(error)
+    }
     if (end === undefined) return progress
     from = end
     // Resting as long as the batch took leaves the nodes time for others, and more of it the busier they are.

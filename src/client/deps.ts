@@ -10,6 +10,10 @@ import type { OpenWatches } from './watch.ts'
 import type { Updates } from './updates.ts'
 import type { RunningTasks } from './exclusive.ts'
 import type { QueueDeps } from './queue.ts'
+import { type PagedScan, type Range, rangeToRead, type ScanOptions } from './scan.ts'
+import { resultOf } from './promise.ts'
+import type { RangeQuery } from '../wire/range.ts'
+import type { KeyEntry } from '../wire/types.ts'
 
 /** A client's dependencies. Its namespaces share everything except `namespace`. */
 export interface ClientDeps {
@@ -46,4 +50,20 @@ export function queueDepsOf(deps: ClientDeps, kind: QueueDeps['kind']): QueueDep
     scanCreated: (prefix, span, options) =>
       requests.scan('scan', namespace.range({ prefix }), options, span, (found) => namespace.entry(found)),
   }
+}
+
+/** Scans a range of the client's namespace. See `Requests.scan`. */
+export function scanOf<Item>(
+  { namespace, requests }: ClientDeps,
+  method: string,
+  range: Range,
+  options: ScanOptions | undefined,
+  overrides: Partial<RangeQuery>,
+  convert: (namespace: Namespace, entry: KeyEntry) => Item,
+): PagedScan<Item> {
+  return resultOf(method, () =>
+    requests.scan(method, namespace.range(rangeToRead(range)), options, overrides, (found) =>
+      convert(namespace, found),
+    ),
+  )
 }

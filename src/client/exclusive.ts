@@ -117,7 +117,7 @@ export async function runElection(
   task: LeaderTask,
   stop: AbortSignal | undefined,
 ): Promise<void> {
-  checkFunction('lead: the task', task)
+  checkFunction('the task', task)
   const isStopped = (): boolean => stop?.aborted === true || election.isClosed()
   while (!isStopped()) {
     let cause: unknown

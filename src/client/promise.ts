@@ -24,7 +24,7 @@ export function promiseOf<Result>(
       start(resolve, (error) => resolve(rejection(error, method, subject)))
     } catch (error) {
       if (!(error instanceof BalsaError)) throw error
-      prefixMessage(error, method, subject)
+      nameError(error, method, subject)
       // Omit this function from the stack trace, so that the caller comes first.
       Error.captureStackTrace(error, promiseOf)
       reject(error)
@@ -44,19 +44,31 @@ async function rejection(error: Error, method: string, subject: unknown): Promis
   await Promise.resolve()
   await Promise.resolve()
   const { stack } = error
-  prefixMessage(error, method, subject)
+  nameError(error, method, subject)
   Error.captureStackTrace(error, rejection)
   // If nothing awaits the call, keep the original stack.
   if (!error.stack?.includes('\n    at ')) error.stack = stack ?? ''
   throw error
 }
 
-function prefixMessage(error: BalsaError, method: string, subject: unknown): void {
-  const context = { method, subject: subjectOf(subject), message: error.message }
-  withContext(error, context).message = `${method}${context.subject}: ${context.message}`
+/** Like `promiseOf`, for a method that throws synchronously if its arguments are invalid. */
+export function resultOf<Result>(method: string, start: () => Result): Result {
+  try {
+    return start()
+  } catch (error) {
+    if (error instanceof BalsaError) Error.captureStackTrace(nameError(error, method), resultOf)
+    throw error
+  }
 }
 
-function subjectOf(subject: unknown): string {
+/** Prefixes an error's message with its call, and returns the error. */
+export function nameError(error: BalsaError, method: string, subject?: unknown): BalsaError {
+  const context = { method, subject: subjectOf(subject), message: error.message }
+  withContext(error, context).message = `${method}${context.subject}: ${context.message}`
+  return error
+}
+
+export function subjectOf(subject: unknown): string {
   if (typeof subject === 'number') return ` ${subject}`
   if (!Array.isArray(subject)) return keyText(subject)
   const [first, ...others] = subject as unknown[]

@@ -67,7 +67,7 @@ export class Place {
   }
 
   /** Resolves when the turn has come, or earlier if the call should check whether it still has to write. */
-  async wait(method: string, remainingMs: () => number, signal: AbortSignal | undefined): Promise<void> {
+  async wait(remainingMs: () => number, signal: AbortSignal | undefined): Promise<void> {
     // A signal of its own, because hundreds of listeners on the caller's would cause a warning.
     const stop = signal && AbortSignal.any([signal])
     const rechecksLeft = this.#rechecksLeft
@@ -80,11 +80,9 @@ export class Place {
     if (rechecksLeft > 0) for (const line of this.#lines) line.rechecks.add(recheck)
     try {
       while (!this.#hasTurn && this.#rechecksLeft === rechecksLeft) {
-        if (stop?.aborted) throw new AbortedError(`${method}: the call was aborted`, { cause: stop.reason })
+        if (stop?.aborted) throw new AbortedError('the call was aborted', { cause: stop.reason })
         if (remainingMs() <= 1)
-          throw new TimeoutError(
-            `${method}: timed out behind earlier updates of the key; nothing was written`,
-          )
+          throw new TimeoutError('timed out behind earlier updates of the key; nothing was written')
         const timer = this.#clock.after(remainingMs(), wake)
         await new Promise<void>((resolve) => (this.#wake = resolve))
         timer.cancel()

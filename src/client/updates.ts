@@ -4,9 +4,11 @@ import {
   type CallOptions,
   type CasCondition,
   type CasOptions,
+  checkFunction,
   checkOptions,
   checkTimeout,
   type LeaseOptions,
+  readKeys,
   signalOf,
   type Value,
 } from './arguments.ts'
@@ -15,6 +17,8 @@ import { Backoff } from './retry.ts'
 import { pause, type Runtime } from './runtime.ts'
 import type { TransactionBody, TransactionResult } from './transaction.ts'
 import { type Lines, Place } from './update-lines.ts'
+import { CompositeCall } from './composite-call.ts'
+import type { Namespace } from './namespace.ts'
 
 /** Computes a key's new value from its current entry. Return undefined to leave the key unchanged. */
 export type Update = (current: Entry | undefined) => Value | undefined | Promise<Value | undefined>
@@ -26,6 +30,24 @@ export type NewValues = readonly (Value | null | undefined)[]
 export type UpdateMany = (
   current: (Entry | undefined)[],
 ) => NewValues | undefined | Promise<NewValues | undefined>
+
+/** The result of `update` for a function that returns `New`. */
+export type Updated<New> = undefined extends New
+  ? { revision: number; value?: NonNullable<New> }
+  : { revision: number; value: New }
+
+/** The result of `updateMany`. It has no values if nothing was written. */
+export interface UpdatedMany<New> {
+  revision: number
+  values?: NonNullable<New>
+}
+
+/** Like `ResultFor`: a variable that holds the result of one update can be assigned that of another. */
+export type UpdateResultFor<Exact, Target, General> = [Exact] extends [Target]
+  ? Exact
+  : [Extract<Target, General>] extends [never]
+    ? Exact
+    : Extract<Target, General>
 
 const UPDATE_OPTIONS = new Set(['timeoutMs', 'signal', 'consistency', 'leaseId', 'ttlMs'])
 
@@ -76,6 +98,44 @@ export class Updates {
     this.#timeoutMs = timeoutMs
   }
 
+  /** See `BalsaClient.update`. */
+  one(
+    client: UpdateClient,
+    namespace: Namespace,
+    key: Bytes,
+    change: Update,
+    options: LeaseOptions | undefined,
+  ): Promise<Updated<Value | undefined>> {
+    return new CompositeCall('update', key).run(async (outer) => {
+      const storeKeys = [namespace.lookupKey(key)]
+      checkFunction('the change', change)
+      const changeOne = outer.exempting(async ([current]: Entries) => [await change(current)])
+      const { revision, values } = await this.run(
+        { method: 'update', client, keys: [key], storeKeys, change: changeOne },
+        options,
+      )
+      return values === undefined ? { revision } : { revision, value: values[0]! }
+    })
+  }
+
+  /** See `BalsaClient.updateMany`. */
+  many(
+    client: UpdateClient,
+    namespace: Namespace,
+    keys: readonly Bytes[],
+    change: UpdateMany,
+    options: LeaseOptions | undefined,
+  ): Promise<UpdatedMany<NewValues>> {
+    return new CompositeCall('updateMany', keys).run((outer) => {
+      const storeKeys = readKeys(keys, namespace)
+      checkFunction('the change', change)
+      return this.run(
+        { method: 'updateMany', client, keys: [...keys], storeKeys, change: outer.exempting(change) },
+        options,
+      )
+    })
+  }
+
   async run(
     call: UpdateCall,
     given: LeaseOptions | undefined,
@@ -100,7 +160,7 @@ export class Updates {
           ? call.client.read(call.keys, callOptions())
           : readEarly(call, callOptions()))
         if (current === undefined) {
-          await place.wait(call.method, remainingMs, signal)
+          await place.wait(remainingMs, signal)
           continue
         }
         const { revision, entries } = current
@@ -123,7 +183,7 @@ export class Updates {
           draft = { basis: entries, values }
         }
         if (!mayWrite) {
-          await place.wait(call.method, remainingMs, signal)
+          await place.wait(remainingMs, signal)
           continue
         }
         const written = await write(call, entries, draft.values, { leaseId, ttlMs }, callOptions)
@@ -136,7 +196,7 @@ export class Updates {
         // A write that starts at the deadline could only end with an unknown outcome.
         if (remainingMs() <= 1)
           throw new TimeoutError(
-            `${call.method}: timed out because the key kept being modified concurrently; nothing was written`,
+            'timed out because the key kept being modified concurrently; nothing was written',
           )
       }
     } finally {
@@ -159,10 +219,10 @@ async function readEarly(
 }
 
 /** Runs the caller's function. Resolves to undefined if there is nothing to write. */
-async function newValues({ change, method }: UpdateCall, entries: Entries): Promise<NewValues | undefined> {
+async function newValues({ change }: UpdateCall, entries: Entries): Promise<NewValues | undefined> {
   const values = await change([...entries])
   if (values !== undefined && (!Array.isArray(values) || values.length !== entries.length))
-    throw new InvalidArgumentError(`${method}: the function must return an array with one item per key`)
+    throw new InvalidArgumentError('the function must return an array with one item per key')
   return values?.some((value) => value !== undefined) ? values : undefined
 }
 

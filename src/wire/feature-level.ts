@@ -51,9 +51,11 @@ export const Level = Object.freeze({
   Issuers: 11,
   /** The leader closes idle sessions on its own authority, and so also those of deleted users. */
   IdleSessions: 12,
+  /** Increments with bounds, conditions on integers, and the comparisons `atMost` and `atLeast`. */
+  Bounds: 13,
 })
 
 export type Level = (typeof Level)[keyof typeof Level]
 
 /** The highest level that this version supports. */
-export const NEWEST_LEVEL = Level.IdleSessions
+export const NEWEST_LEVEL = Level.Bounds

@@ -73,7 +73,13 @@ const LEGACY_DIAGNOSES: Readonly<
     [/^there is no user/, 'CALLER_UNKNOWN'],
   ],
   PERMISSION_DENIED: [[/^permission denied: no binding gives/, 'CALLER_UNBOUND']],
-  INVALID_ARGUMENT: [[/^"join" is not a change of members/, 'JOIN_UNSUPPORTED']],
+  INVALID_ARGUMENT: [
+    [/^"join" is not a change of members/, 'JOIN_UNSUPPORTED'],
+    [
+      /(?:an increment|a condition|a transaction|a command) has (?:an|a missing or) unknown /,
+      'COMMAND_UNKNOWN',
+    ],
+  ],
   UNIMPLEMENTED: [[/^(?:Unknown|There is no) method /, 'METHOD_UNKNOWN']],
   UNAVAILABLE: [
     [/runs? an older release|running a newer release/, 'OLDER_RELEASE'],

@@ -21,7 +21,7 @@ import { WireError } from './protobuf.ts'
 import { type KeyRange, RANGE_QUERY, type RangeQuery } from './range.ts'
 import { ACCESS_CHANGE, type AccessChange } from './access-control.ts'
 
-const { First, Rights, EtcdRules, Counters } = Level
+const { First, Rights, EtcdRules, Counters, Bounds } = Level
 
 export type Operation =
   | PutOperation
@@ -130,8 +130,11 @@ export const CAS: LeveledFields<CasOperation> = {
   previous: [7, bool, First],
 }
 
-/** The values that an increment may produce: signed 64-bit integers, or only those that a double holds exactly. */
-export type CounterRange = 'int64' | 'double'
+/**
+ * The values that an increment may produce: signed 64-bit integers, or only those that a double holds exactly. `min` and
+ * `max` require a bounded range, because an older node would skip those fields, but refuses an unknown range.
+ */
+export type CounterRange = 'int64' | 'double' | 'boundedInt64' | 'boundedDouble'
 
 /** Adds to a key's value, a decimal integer. The key keeps its lease. */
 export interface IncrementOperation {
@@ -142,11 +145,17 @@ export interface IncrementOperation {
   /** Applies only if the key is new. */
   readonly ttlMs?: number | undefined
   readonly increment: CounterRange
+  /** Inclusive, in decimal. */
+  readonly min?: Uint8Array | undefined
+  readonly max?: Uint8Array | undefined
 }
 
-const counterRange = leveledEnum<CounterRange>({ int64: First, double: First }, () => {
-  throw new WireError('an increment has an unknown range')
-})
+const counterRange = leveledEnum<CounterRange>(
+  { int64: First, double: First, boundedInt64: Bounds, boundedDouble: Bounds },
+  () => {
+    throw new WireError('an increment has an unknown range')
+  },
+)
 
 export const INCREMENT: LeveledFields<IncrementOperation> = {
   type: 'increment',
@@ -154,6 +163,8 @@ export const INCREMENT: LeveledFields<IncrementOperation> = {
   value: [2, bytes, First],
   ttlMs: [3, unlessZero(uint), First],
   increment: [4, counterRange, First],
+  min: [5, optional(bytes), Bounds],
+  max: [6, optional(bytes), Bounds],
 }
 
 const increment = leveled<IncrementOperation>(INCREMENT)
@@ -212,10 +223,14 @@ export interface Transaction {
 /** A transaction that does nothing. */
 export const NO_STEPS: Transaction = Object.freeze({ conditions: [], then: [], otherwise: [] })
 
-/** The property that a condition compares. A key that does not exist has 0 for each number, and no value. */
-export type ConditionSubject = 'value' | 'version' | 'createRevision' | 'modRevision' | 'lease'
+/**
+ * The property that a condition compares. A key that does not exist has 0 for each number, and no value. `integer` is the
+ * value as a counter; no comparison holds if it is not one.
+ */
+export type ConditionSubject = 'value' | 'integer' | 'version' | 'createRevision' | 'modRevision' | 'lease'
 /** Of the value comparisons, only `missingOrNotEqual` holds for a missing key. */
-export type Comparison = 'equal' | 'notEqual' | 'less' | 'greater' | 'missingOrNotEqual'
+export type Comparison =
+  'equal' | 'notEqual' | 'less' | 'greater' | 'missingOrNotEqual' | 'atMost' | 'atLeast'
 
 /**
  * A condition of a transaction. It must hold for every key in the range or, if the range is empty, for a missing key.
@@ -223,7 +238,7 @@ export type Comparison = 'equal' | 'notEqual' | 'less' | 'greater' | 'missingOrN
 export interface Condition extends KeyRange {
   readonly subject: ConditionSubject
   readonly comparison: Comparison
-  /** Bytes for a value, a bigint for a lease, otherwise a number. */
+  /** Bytes for a value or a decimal integer, a bigint for a lease, otherwise a number. */
   readonly with: Uint8Array | number | bigint
 }
 
@@ -231,14 +246,26 @@ export interface Condition extends KeyRange {
 type Operand = {
   readonly [Subject in ConditionSubject]: {
     readonly type: Subject
-    readonly with: Subject extends 'value' ? Uint8Array : Subject extends 'lease' ? bigint : number
+    readonly with: Subject extends 'value' | 'integer'
+      ? Uint8Array
+      : Subject extends 'lease'
+        ? bigint
+        : number
   }
 }[ConditionSubject]
 
 const UNKNOWN_CONDITION = 'a condition has an unknown subject or comparison'
 
 const comparison = leveledEnum<Comparison>(
-  { equal: First, notEqual: First, less: First, greater: First, missingOrNotEqual: EtcdRules },
+  {
+    equal: First,
+    notEqual: First,
+    less: First,
+    greater: First,
+    missingOrNotEqual: EtcdRules,
+    atMost: Bounds,
+    atLeast: Bounds,
+  },
   () => {
     throw new WireError(UNKNOWN_CONDITION)
   },
@@ -256,6 +283,7 @@ const condition: MessageType<Condition> = converted(
         createRevision: [6, uint, First, 'with'],
         modRevision: [7, uint, First, 'with'],
         lease: [8, leaseId, First, 'with'],
+        integer: [9, bytes, Bounds, 'with'],
       },
       { needed: UNKNOWN_CONDITION },
     ),
@@ -281,7 +309,7 @@ const condition: MessageType<Condition> = converted(
  */
 export type Step = PutStep | DeleteStep | RangeStep | NestedStep
 
-interface PutStep extends Put {
+interface PutStep extends Put, Pick<IncrementOperation, 'min' | 'max'> {
   readonly type: 'put'
   readonly previous: boolean
   /** With either of these, the key must exist. */
@@ -293,7 +321,7 @@ interface PutStep extends Put {
   readonly increment?: CounterRange | undefined
 }
 
-const putStep = leveled<Omit<PutStep, 'ttlMs' | 'increment'>>({
+const putStep = leveled<Omit<PutStep, 'ttlMs' | 'increment' | 'min' | 'max'>>({
   type: 'put',
   ...PAIR,
   previous: [4, bool, First],
@@ -380,15 +408,15 @@ const steps = leveledOneOf<EncodedStep>(
 
 function encodedStep(step: Step): EncodedStep {
   if (step.type !== 'put') return step
-  const { key, value, ttlMs, increment } = step
-  if (increment !== undefined) return { type: 'increment', key, value, ttlMs, increment }
+  const { key, value, ttlMs, increment, min, max } = step
+  if (increment !== undefined) return { type: 'increment', key, value, ttlMs, increment, min, max }
   return ttlMs ? { ...step, type: 'putWithTtl' } : step
 }
 
 function decodedStep(step: EncodedStep): Step {
   if (step.type !== 'increment') return step.type === 'putWithTtl' ? { ...step, type: 'put' } : step
-  const { key, value, ttlMs, increment } = step
-  return { type: 'put', key, value, previous: false, ttlMs, increment }
+  const { key, value, ttlMs, increment, min, max } = step
+  return { type: 'put', key, value, previous: false, ttlMs, increment, min, max }
 }
 
 const step = converted<EncodedStep, Step>(

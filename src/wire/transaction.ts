@@ -16,10 +16,20 @@ import {
 import { type ErrorDetail, invalid } from './error-detail.ts'
 import type { KeyRange } from './range.ts'
 import { keyEntry, type ReadResponse, readResult, type ReadResult } from './reads.ts'
-import type { Encodable, KeyEntry, Step, Transaction } from './types.ts'
+import type { CommandResult, Encodable, KeyEntry, Step, Transaction } from './types.ts'
 import { partitionPoint } from '../binary-search.ts'
 
 export { MAX_NESTING_DEPTH, NESTED_TOO_DEEPLY, transaction } from './operations.ts'
+
+/** An increment would have crossed a bound. This is then the only result of its command, which changed nothing. */
+export interface OutOfBounds {
+  readonly type: 'outOfBounds'
+  readonly key: Uint8Array
+  /** The counter's value, in decimal. */
+  readonly value: string
+  /** False if the sum would have been below the minimum. */
+  readonly aboveMax: boolean
+}
 
 /** The result of an executed step. */
 export type StepResult<Range = ReadResult> =
@@ -36,6 +46,7 @@ export type StepResult<Range = ReadResult> =
       readonly succeeded: boolean
       readonly results: readonly StepResult<Range>[]
     }
+  | OutOfBounds
 
 /** A result to be encoded. */
 export type StepResponse = StepResult<ReadResponse>
@@ -62,12 +73,20 @@ const rangeResult = converted<ReadResult, ResultOf<'range'>>(
   (result) => ({ type: 'range', ...result }),
 )
 
+export const outOfBounds: MessageType<OutOfBounds> = message<OutOfBounds>({
+  type: 'outOfBounds',
+  key: [1, bytes],
+  value: [2, string],
+  aboveMax: [3, bool],
+})
+
 const stepResult: MessageType<StepResult> = union<StepResult>(() => ({
   fields: {
     put: [1, putResult],
     delete: [2, deleteResult],
     range: [3, rangeResult],
     transaction: [4, nestedResult],
+    outOfBounds: [5, outOfBounds],
   },
   needed: 'a transaction has an unknown result type',
 }))
@@ -122,6 +141,16 @@ export function sumResults(sum: Uint8Array): Encodable {
 export function sumIn(results: Encodable | undefined): string | undefined {
   const [result] = stepResultsOf(results)
   return result?.type === 'put' ? result.sum : undefined
+}
+
+/** The bound that stopped an increment or a transaction, if any. Throws a WireError. */
+export function outOfBoundsIn({
+  succeeded,
+  results,
+}: Pick<CommandResult, 'succeeded' | 'results'>): OutOfBounds | undefined {
+  if (succeeded) return undefined
+  const [result] = stepResultsOf(results)
+  return result?.type === 'outOfBounds' ? result : undefined
 }
 
 /** The field type for step results. */

@@ -99,7 +99,7 @@ export interface CommandResult {
   readonly revision: number
   /**
    * put: always true. delete: the key existed. cas and transaction: the conditions held. compact: the revision is not
-   * in the future. revokeLease: the lease existed.
+   * in the future. revokeLease: the lease existed. False if an increment would have crossed a bound.
    */
   readonly succeeded: boolean
   /** The key's entry before the write, if it existed. Set for a failed cas, or if requested. */

@@ -39,6 +39,7 @@ const KEYS: readonly Change[] = [
   ['cas a 2 3', 'get a', /^3$/],
   ['cas b --absent 1', 'get b', /^1$/],
   ['incr b 4', 'get b', /^5$/],
+  ['incr b 2 --min 0 --max 7', 'get b', /^7$/],
   ['put t1 1 --ttl 1h', 'get t1 --json', /ttl|expire/i],
   ['cas t2 --absent 1 --ttl 1h', 'get t2 --json', /ttl|expire/i],
   ['incr t3 --ttl 1h', 'get t3 --json', /ttl|expire/i],

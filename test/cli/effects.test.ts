@@ -107,6 +107,21 @@ describe('a command that may not do what was meant', () => {
     )
   })
 
+  it('stops a counter at its bounds', async () => {
+    assert.equal((await run('incr credit -2 --min -2 --max 0')).text, '-2\n')
+    for (const line of [
+      'incr credit -1 --min -2',
+      'incr credit 3 --max 0',
+      'transaction {"if":[{"key":"credit","is":"<","value":-1}],"then":[{"increment":"credit","max":-2}]}',
+    ]) {
+      const { exitCode, errors } = await run(`${line} --json`)
+      assert.match(errors, /"code":"OUT_OF_BOUNDS".*credit.*is -2/)
+      assert.equal(exitCode, 1)
+    }
+    for (const flags of ['--min x', '--max 1.5', '--min 2 --max 1'])
+      assert.equal((await run(`incr credit ${flags}`)).exitCode, 2)
+  })
+
   it('shows the requests that a rate limit refuses', async () => {
     await run('rate-limit set 127.0.0.1 --requests 1')
     await using busy = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 50 })

@@ -5,6 +5,7 @@ import { deleteInBatches } from '../../src/client/batches.ts'
 import type { Runtime } from '../../src/client/runtime.ts'
 import { sleep } from '../../src/clock.ts'
 import { ManualClock } from '../support/manual-clock.ts'
+import { CompositeCall } from '../../src/client/composite-call.ts'
 
 describe('a delete in batches', () => {
   it('rests as long as each batch took, up to a quarter of a second', async () => {
@@ -22,7 +23,14 @@ describe('a delete in batches', () => {
       },
     }
     const runtime = { clock } as unknown as Runtime
-    const done = deleteInBatches(client, { prefix: '' }, checkLimits(undefined), runtime, { batchSize: 1 })
+    const done = deleteInBatches(
+      client,
+      { prefix: '' },
+      checkLimits(undefined),
+      runtime,
+      { batchSize: 1 },
+      new CompositeCall('deleteInBatches'),
+    )
     await clock.advance(2000)
     assert.deepEqual(await done, { deleted: 3, revision: 3 })
     assert.deepEqual(starts, [0, 60, 60 + 1000 + 250])

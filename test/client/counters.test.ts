@@ -1,6 +1,13 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { BalsaClient, type Entry } from '../../src/index.ts'
+import {
+  BalsaClient,
+  type Bytes,
+  type Entry,
+  type KeyValueClient,
+  type Update,
+  type Value,
+} from '../../src/index.ts'
 import { Level } from '../../src/wire/feature-level.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { setLimit } from '../../src/client/operator-call.ts'
@@ -228,6 +235,35 @@ describe('updates from one client', () => {
       ahead,
     ])
     assert.equal(last.value, '201')
+  })
+
+  it('have the type that their function returned', async () => {
+    const word: string = (await client.update('typed', plusOne)).value
+    const { value } = await client.update('typed', async () => ({ json: { count: 2 } }))
+    // @ts-expect-error The function may write nothing.
+    const maybe: string = (await client.update('typed', (entry) => entry?.text())).value
+    const { values } = await client.updateMany(['typed', 'other'], () => [word, null])
+    const pair: [string, null] | undefined = values
+    assert.deepEqual([value.json.count, maybe, pair], [2, '{"count":2}', ['1', null]])
+  })
+
+  it('still fit the variables, wrappers and test doubles of older programs', async () => {
+    type Result = Promise<{ revision: number; value?: Value }>
+    let result = await client.update('typed', () => 'text')
+    if (result.revision > 0) result = await client.update('typed', (entry) => entry?.value ?? 'none')
+    const set = <T extends Value>(value: T): Result => client.update('typed', () => value)
+    assert.ok((await set('generic')).revision > result.revision)
+    const doubles: Pick<KeyValueClient, 'update'>[] = [
+      { update: async () => ({ revision: 1 }) },
+      { update: async (_key, change) => ({ revision: 1, value: (await change(undefined))! }) },
+      { update: (key, change, options) => client.update(key, change, options) },
+      { update: (key: Bytes, change: Update): Result => client.update(key, change) },
+    ]
+    for (const double of doubles) assert.ok((await double.update('typed', () => '')).revision > 0)
+    const many: Pick<BalsaClient, 'updateMany'> = {
+      updateMany: (keys, change) => client.updateMany(keys, change),
+    }
+    assert.deepEqual((await many.updateMany(['typed'], () => [null])).values, [null])
   })
 
   it('can be nested', async () => {

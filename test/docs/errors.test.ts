@@ -29,7 +29,9 @@ const TASK_ERRORS = [errors.LockLostError, errors.TaskStoppedError, errors.JobNo
 const classes = Object.values<unknown>(errors).filter(
   (value): value is ErrorClass =>
     typeof value === 'function' &&
-    ![errors.BalsaError, errors.StopError, ...TASK_ERRORS].some((Class) => Class === value),
+    ![errors.BalsaError, errors.StopError, errors.OutOfBoundsError, ...TASK_ERRORS].some(
+      (Class) => Class === value,
+    ),
 )
 
 describe('docs/errors.md', () => {

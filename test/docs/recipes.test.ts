@@ -61,6 +61,10 @@ interface Recipes {
   readonly 'Expiring counter': {
     readonly countFailure: (client: BalsaClient, user: string) => Promise<number>
   }
+  readonly 'Seats and stock': {
+    readonly takeSeat: (client: BalsaClient, event: string, user: string, seats: number) => Promise<boolean>
+    readonly takeStock: (client: BalsaClient, items: Record<string, number>) => Promise<boolean>
+  }
   readonly Deduplication: {
     readonly isFirst: (client: BalsaClient, id: string) => Promise<boolean>
   }
@@ -240,6 +244,17 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     const counter = await client.get('failures/ada')
     assert.equal(counter?.json(), 3)
     assert.ok(counter?.lease)
+  })
+
+  it('never oversells seats or stock', async () => {
+    const { takeSeat, takeStock } = await recipe('Seats and stock')
+    const seated: boolean[] = []
+    for (const user of ['ada', 'ada', 'joan', 'grace', 'ada'])
+      seated.push(await takeSeat(client, 'talk', user, 2))
+    assert.deepEqual(seated, [true, true, true, false, true])
+    await client.putMany({ 'stock/pen': '10', 'stock/ink': '1' })
+    const orders = await Promise.all([1, 2].map(() => takeStock(client, { pen: 3, ink: 1 })))
+    assert.deepEqual([orders.sort(), (await client.get('stock/pen'))?.text()], [[false, true], '7'])
   })
 
   it('lets only one caller be first', async () => {

@@ -16,14 +16,16 @@ const range: fc.Arbitrary<KeyRange> = fc.oneof(
   key.map((from) => ({ from, to: Buffer.concat([from, Buffer.alloc(1)]) })),
   fc.record({ from: fc.oneof(key, fc.constant(bytes(''))), to: fc.option(key, { nil: undefined }) }),
 )
-const comparison = fc.constantFrom<Comparison>('equal', 'notEqual', 'less', 'greater')
+const comparison = fc.constantFrom<Comparison>('equal', 'notEqual', 'less', 'greater', 'atMost', 'atLeast')
 const condition: fc.Arbitrary<Condition> = fc.oneof(
-  fc.tuple(range, comparison, value).map(([where, how, operand]) => ({
-    ...where,
-    subject: 'value' as const,
-    comparison: how,
-    with: operand,
-  })),
+  fc
+    .tuple(range, comparison, value, fc.constantFrom('value' as const, 'integer' as const))
+    .map(([where, how, operand, subject]) => ({
+      ...where,
+      subject,
+      comparison: how,
+      with: operand,
+    })),
   fc
     .tuple(
       range,
@@ -111,7 +113,14 @@ class Model {
       const found = this.#in(each).map(([, record]) => record)
       if (found.length === 0) return each.subject !== 'value' && holds(0, each)
       return found.every((record) =>
-        holds(each.subject === 'value' ? String(record.value) : record[each.subject], each),
+        holds(
+          each.subject === 'value'
+            ? String(record.value)
+            : each.subject === 'integer'
+              ? Number(String(record.value))
+              : record[each.subject],
+          each,
+        ),
       )
     })
   }
@@ -174,9 +183,11 @@ function isIn(name: string, { from, to }: KeyRange): boolean {
 }
 
 function holds(found: string | number | bigint, { comparison: how, with: operand }: Condition): boolean {
-  const wanted = typeof operand === 'number' ? operand : String(operand)
+  const wanted = typeof found === 'string' ? String(operand) : Number(String(operand))
   if (how === 'equal') return found === wanted
   if (how === 'notEqual') return found !== wanted
+  if (how === 'atMost') return found <= wanted
+  if (how === 'atLeast') return found >= wanted
   return how === 'less' ? found < wanted : found > wanted
 }
 

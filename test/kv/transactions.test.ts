@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { ApplyResult } from '../../src/kv/types.ts'
 import { WHOLE_RANGE } from '../../src/wire/range.ts'
-import { stepResultsOf } from '../../src/wire/transaction.ts'
+import { outOfBoundsIn, stepResultsOf } from '../../src/wire/transaction.ts'
 import type { Step, Transaction } from '../../src/wire/types.ts'
 import { bytes, Replica } from './support.ts'
 
@@ -41,6 +41,23 @@ describe('transactions', () => {
     const [put] = stepResultsOf(again.results)
     assert.equal(put?.type === 'put' && Buffer.from(put.previous!.value).toString(), 'first')
     assert.equal(restarted.value('a'), 'third')
+  })
+
+  it('stay stopped by a bound when repeated after there is room, like a single increment', async () => {
+    const fields = { key: bytes('n'), value: bytes('1'), increment: 'boundedInt64', max: bytes('5') } as const
+    const replica = await Replica.create()
+    const session = replica.open()
+    for (const send of [
+      () => replica.run({ type: 'increment', ...fields }, session, 1),
+      () => apply(replica, { then: [{ type: 'put', previous: false, ...fields }] }, 1000, session, 2),
+    ]) {
+      for (const value of ['5', '0']) {
+        replica.put('n', value)
+        const result = send()
+        assert.ok(!('code' in result))
+        assert.deepEqual([outOfBoundsIn(result)?.value, replica.value('n')], ['5', value])
+      }
+    }
   })
 
   it('are refused before writing if their response could be too large', async () => {

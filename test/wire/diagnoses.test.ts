@@ -36,6 +36,21 @@ describe('a diagnosis', () => {
     }
   })
 
+  it('advises an upgrade if a node does not know a part of a command', () => {
+    for (const message of [
+      'an increment has an unknown range',
+      'a condition has an unknown subject or comparison',
+    ]) {
+      const sent = encodeErrorDetail({
+        code: 'INVALID_ARGUMENT',
+        message,
+        notExecuted: true,
+        leader: undefined,
+      })
+      assert.match(explain(toError(decodeErrorDetail(sent), { write: true })).advice, /^Upgrade all nodes/)
+    }
+  })
+
   it('decides whether calls fail fast', () => {
     const opens = (error: Error): boolean => {
       const breaker = new CircuitBreaker(['a:1'], systemClock())

@@ -125,6 +125,7 @@ const RENAMED: Readonly<Record<string, string>> = {
   'Condition.version': 'with',
   'Condition.createRevision': 'with',
   'Condition.modRevision': 'with',
+  'Condition.integer': 'with',
   'Condition.lease': 'with',
 }
 

@@ -26,7 +26,7 @@ export async function* listJobs(
   prefix: string,
   options?: CallOptions,
 ): AsyncGenerator<JobInfo> {
-  if (typeof prefix !== 'string') throw new InvalidArgumentError('jobs: the prefix must be a string')
+  if (typeof prefix !== 'string') throw new InvalidArgumentError('the prefix must be a string')
   const call = checkOptions(options, CALL_OPTIONS)
   const scan = client.scan({ prefix }, { ...call, keysOnly: true })
   const read: JobReader = async (keys) =>
@@ -47,7 +47,7 @@ export async function forgetJob(
   id: string,
   options?: CallOptions,
 ): Promise<{ forgotten: boolean }> {
-  checkJobId('forgetJob', id)
+  checkJobId(id)
   const call = checkOptions(options, CALL_OPTIONS) ?? {}
   for (;;) {
     const [record] = (await client.read([recordKey(id)], call)).entries

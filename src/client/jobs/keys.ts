@@ -10,9 +10,8 @@ export interface JobClient extends QueueClient {
   transaction(body: TransactionBody, options?: CallOptions): Promise<TransactionResult>
 }
 
-export function checkJobId(method: string, id: string): void {
-  if (typeof id !== 'string' || id === '')
-    throw new InvalidArgumentError(`${method}: the id must be a non-empty string`)
+export function checkJobId(id: string): void {
+  if (typeof id !== 'string' || id === '') throw new InvalidArgumentError('the id must be a non-empty string')
 }
 
 /** False if the record's key does not exist. Throws InvalidArgumentError if it holds anything but a record. */

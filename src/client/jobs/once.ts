@@ -62,8 +62,8 @@ export async function runOnce<Result>(
   task: (lock: Lock) => Result,
   given: OnceOptions | undefined,
 ): Promise<OnceResult<Awaited<Result>>> {
-  checkJobId('runOnce', id)
-  checkFunction('runOnce: the task', task)
+  checkJobId(id)
+  checkFunction('the task', task)
   const options = checkOnceOptions(id, given)
   const claim = await withDeadline(
     `waiting for ${JSON.stringify(id)}`,

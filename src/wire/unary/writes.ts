@@ -15,7 +15,15 @@ import {
   transactionOperation,
 } from '../operations.ts'
 import { assertRequestRoom, keyEntry } from '../reads.ts'
-import { encodable, sumIn, sumResults } from '../transaction.ts'
+import {
+  encodable,
+  outOfBounds,
+  type OutOfBounds,
+  outOfBoundsIn,
+  StepResults,
+  sumIn,
+  sumResults,
+} from '../transaction.ts'
 import type { CommandResult } from '../types.ts'
 import { commandOf, type CommandOf, commandRequest, header, type Header } from './header.ts'
 
@@ -81,12 +89,21 @@ export const transactionResponse: ResponseWith<'revision' | 'succeeded' | 'resul
   results: [3, optional(encodable)],
 })
 
-export const incrementResponse: ResponseWith<'revision' | 'results'> = converted(
-  message<{ readonly revision: number; readonly sum: string }>({ revision: [1, uint], sum: [2, string] }),
-  ({ revision, results }) => ({ revision, sum: sumIn(results) ?? '' }),
-  ({ revision, sum }): Pick<CommandResult, 'revision' | 'results'> => ({
+export const incrementResponse: ResponseWith<'revision' | 'succeeded' | 'results'> = converted(
+  message<{ readonly revision: number; readonly sum: string; readonly crossed: OutOfBounds | undefined }>({
+    revision: [1, uint],
+    sum: [2, string],
+    crossed: [3, optional(outOfBounds)],
+  }),
+  (result) => ({
+    revision: result.revision,
+    sum: sumIn(result.results) ?? '',
+    crossed: outOfBoundsIn(result),
+  }),
+  ({ revision, sum, crossed }): Pick<CommandResult, 'revision' | 'succeeded' | 'results'> => ({
     revision,
-    results: sumResults(Buffer.from(sum)),
+    succeeded: crossed === undefined,
+    results: crossed === undefined ? sumResults(Buffer.from(sum)) : new StepResults([crossed]),
   }),
 )
 

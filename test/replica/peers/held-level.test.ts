@@ -75,6 +75,10 @@ describe('--max-feature-level', () => {
       Counters: [['incr', 'hits']],
       Issuers: [['issuer', 'rm', 'sso']],
       IdleSessions: [],
+      Bounds: [
+        ['incr', 'seats', '--max', '5'],
+        ['transaction', '{"if":[{"key":"seats","value":0}]}'],
+      ],
     }
     for (const command of Object.values(commands).flat())
       for (const { clientAddress } of [n1, n2]) {

@@ -6,6 +6,8 @@ import { type RangeRequest, type RequestOp, type TxnRequest, writeKeyValue } fro
 import type { EtcdNode } from '../node.ts'
 import { sortAndLimit, isCounted, planOf } from './ranges.ts'
 
+const NO_INCREMENTS = 'an etcd request has no increments, and so cannot cross a bound'
+
 /** The entries read by a transaction step. */
 export interface RangeResult {
   readonly entries: readonly KeyEntry[]
@@ -64,6 +66,7 @@ class ResponseEncoder {
     const ops = succeeded ? success : failure
     writer.optionalBool(2, succeeded)
     results.forEach((result, i) => {
+      if (result.type === 'outOfBounds') throw new Error(NO_INCREMENTS)
       if (isWrite(result)) this.#stepRevision = this.#outcome.revision
       const op = writer.begin(3)
       const response = writer.begin(RESPONSE_FIELDS[result.type])
@@ -81,6 +84,8 @@ class ResponseEncoder {
   writeStep(op: RequestOp, result: StepResponse): void {
     const { writer } = this
     switch (result.type) {
+      case 'outOfBounds':
+        throw new Error(NO_INCREMENTS)
       case 'put':
         if (result.previous !== undefined) writeKeyValue(writer, 2, result.previous)
         return

@@ -7,7 +7,13 @@ import { keyRangeOf, planOf, uint } from './ranges.ts'
 
 /** Indexed by the `CompareResult` and `CompareTarget` enums. */
 const RESULTS: readonly Comparison[] = ['equal', 'greater', 'less', 'notEqual']
-const TARGETS: readonly ConditionSubject[] = ['version', 'createRevision', 'modRevision', 'value', 'lease']
+const TARGETS: readonly Exclude<ConditionSubject, 'integer'>[] = [
+  'version',
+  'createRevision',
+  'modRevision',
+  'value',
+  'lease',
+]
 
 /** Validates a single put. Throws EtcdError. */
 function checkPut({ key, value, lease, ignore_value, ignore_lease }: PutRequest): void {
