@@ -9,6 +9,9 @@ export interface Edit {
   readonly replace: string
 }
 
+/** A feature that a seed must have, or must not have. */
+type FeatureFilter = Feature | `no ${Feature}`
+
 /** What is expected to catch a mutant. */
 export type Catcher =
   /** Test files, each run to completion. One failing test is enough. */
@@ -33,7 +36,7 @@ export type Catcher =
       /** By default, no clients hold leases. */
       readonly leaseHolders?: number
     }
-  | { readonly kind: 'swarm'; readonly seeds: number; readonly features: readonly Feature[] }
+  | { readonly kind: 'swarm'; readonly seeds: number; readonly features: readonly FeatureFilter[] }
   /** The simulation of failovers and restores, or that of self-repair, seed by seed. */
   | {
       readonly kind: 'recovery' | 'self-repair'
@@ -96,7 +99,7 @@ export function selfRepair(seeds = 200, faults: readonly string[] = []): Catcher
   return { kind: 'self-repair', seeds, faults }
 }
 
-/** Caught by the swarm, which chooses its own features and faults. To save time, seeds without these are skipped. */
-export function swarm(...features: Feature[]): Catcher {
+/** Caught by the swarm, which chooses its own features and faults. To save time, seeds that do not match are skipped. */
+export function swarm(...features: FeatureFilter[]): Catcher {
   return { kind: 'swarm', seeds: 400, features }
 }

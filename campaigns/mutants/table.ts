@@ -4,6 +4,7 @@ import { ELECTIONS } from './table/elections.ts'
 import { FAST_WRITES } from './table/fast-writes.ts'
 import { GUARDS } from './table/guards.ts'
 import { COMPACTION } from './table/history.ts'
+import { JOBS } from './table/jobs.ts'
 import { LEASE_READS } from './table/lease-reads.ts'
 import { LEASES } from './table/leases.ts'
 import { MEMBERS } from './table/members.ts'
@@ -40,6 +41,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRANSACTIONS,
   ...COUNTERS,
   ...LEASES,
+  ...JOBS,
   ...PERMISSIONS,
   ...SERVING,
   ...RECOVERY,

@@ -1,19 +1,29 @@
 import type { LogIndex } from '../../src/raft/types.ts'
 import type { Expiry } from '../../src/wire/types.ts'
 
+/** No run lasts this many milliseconds. */
+const OUTLASTING_TTL_MS = 3_600_000
+
 /** Tracks which keys have leases, derived independently from the committed log. */
 export class LeasedKeys {
-  readonly #grantedBy = new Map<bigint, LogIndex>()
+  /** The keys that were ever deleted by an expiry, as opposed to a client. */
+  readonly expiredKeys = new Set<string>()
+  readonly #grants = new Map<bigint, { readonly index: LogIndex; readonly ttlMs: number }>()
   readonly #leases = new Map<string, bigint>()
 
-  /** The number of keys that have a lease. */
+  /** The number of keys whose leases can expire within a run. */
   get size(): number {
-    return this.#leases.size
+    return [...this.#leases.keys()].filter((key) => this.ttlOf(key) < OUTLASTING_TTL_MS).length
+  }
+
+  /** In milliseconds; Infinity if the key has no lease. */
+  ttlOf(key: string): number {
+    return this.#grants.get(this.#leases.get(key) ?? 0n)?.ttlMs ?? Infinity
   }
 
   /** An entry's result contained a lease. A retried grant does not count again. */
-  granted(lease: bigint, index: LogIndex): void {
-    if (!this.#grantedBy.has(lease)) this.#grantedBy.set(lease, index)
+  granted(lease: bigint, index: LogIndex, ttlMs = 0): void {
+    if (!this.#grants.has(lease)) this.#grants.set(lease, { index, ttlMs })
   }
 
   /** A key was put, with or without a lease, or deleted. */
@@ -24,7 +34,7 @@ export class LeasedKeys {
 
   /** The keys that are deleted when these leases expire, in order. */
   deletedBy({ leases, decidedAt }: Expiry): string[] {
-    const expired = leases.filter((lease) => (this.#grantedBy.get(lease) ?? Infinity) <= decidedAt)
+    const expired = leases.filter((lease) => (this.#grants.get(lease)?.index ?? Infinity) <= decidedAt)
     const keys = [...this.#leases].filter(([, lease]) => expired.includes(lease)).map(([key]) => key)
     return keys.sort()
   }

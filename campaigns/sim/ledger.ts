@@ -3,7 +3,8 @@ import type { ApplyResult } from '../../src/kv/types.ts'
 import { decodeCommand } from '../../src/wire/command.ts'
 import { decodeExpiry } from '../../src/wire/expiry.ts'
 import { decodeRecovery } from '../../src/wire/fast-writes.ts'
-import type { Put, Step, Expiry, KeyRecord, Operation } from '../../src/wire/types.ts'
+import type { Put, Step, Expiry, KeyRecord, Operation, Transaction } from '../../src/wire/types.ts'
+import { type StepResponse, stepResultsOf } from '../../src/wire/transaction.ts'
 import { LeasedKeys } from './leased-keys.ts'
 import type { LedgerChange, LedgerPosition, Version, StoredChange } from './ledger-types.ts'
 import { PromisedWrites } from './promised-writes.ts'
@@ -87,14 +88,17 @@ export class Ledger {
     if ('code' in result) return
     if (entry.kind === EntryKind.Expiry && result.revision > this.revision) {
       this.#writes.push(undefined)
-      this.#expire(decodeExpiry(entry.data))
+      const expiry = decodeExpiry(entry.data)
+      for (const key of this.leased.deletedBy(expiry)) this.leased.expiredKeys.add(key)
+      this.#expire(expiry)
     }
     if (entry.kind === EntryKind.Recovery && result.revision > this.revision) this.#recover(entry, present)
     if (entry.kind !== EntryKind.Command) return
     const { session, sequence, operation } = decodeCommand(entry.data)
     const value = session === 0 ? firstValueOf(operation) : undefined
     if (value !== undefined) this.#execute(Buffer.from(value).toString(), entry.index)
-    if (result.lease !== undefined) this.leased.granted(result.lease, entry.index)
+    if (result.lease !== undefined)
+      this.leased.granted(result.lease, entry.index, 'ttlMs' in operation ? operation.ttlMs : 0)
     if (operation.type === 'compact' && operation.revision <= this.revision)
       this.#compacted = Math.max(this.#compacted, operation.revision)
     if (result.revision <= this.revision || operation.type === 'compact') return
@@ -106,15 +110,15 @@ export class Ledger {
     } else if (operation.type === 'revokeLease') {
       this.#expire({ leases: [operation.lease], decidedAt: entry.index })
     } else if (operation.type === 'transaction') {
-      for (const step of result.succeeded ? operation.then : operation.otherwise)
-        this.#applyStep(step, revision)
+      for (const step of executedSteps(operation, result.succeeded, stepResultsOf(result.results)))
+        this.#applyStep(step, revision, present)
     } else if (operation.type === 'delete') {
       this.#put(operation.key, revision, undefined)
     } else if (operation.type === 'increment') {
       this.#put(operation.key, revision, this.#sumOf(operation))
     } else if (operation.type === 'put' || operation.type === 'cas') {
-      this.#put(operation.key, revision, operation.type === 'put' ? operation.value : operation.newValue)
-      this.leased.changed(Buffer.from(operation.key).toString(), result.lease ?? operation.lease)
+      const written = operation.type === 'put' ? operation.value : operation.newValue
+      this.#put(operation.key, revision, written, result.lease ?? operation.lease)
     }
   }
 
@@ -260,8 +264,12 @@ export class Ledger {
     return Buffer.from(`${Number(before) + Number(Buffer.from(value).toString())}`)
   }
 
-  #applyStep(step: Step, revision: number): void {
-    if (step.type === 'put') this.#put(step.key, revision, step.increment ? this.#sumOf(step) : step.value)
+  #applyStep(step: Step, revision: number, present: (key: Uint8Array) => KeyRecord | undefined): void {
+    if (step.type === 'put') {
+      const ownLease = step.ttlMs ? present(step.key)?.lease : undefined
+      if (ownLease) this.leased.granted(ownLease, this.#lastIndex, step.ttlMs)
+      this.#put(step.key, revision, step.increment ? this.#sumOf(step) : step.value, ownLease ?? step.lease)
+    }
     if (step.type !== 'delete') return
     const { from, to } = step
     for (const name of [...this.#versions.keys()].sort()) {
@@ -272,7 +280,7 @@ export class Ledger {
     }
   }
 
-  #put(key: Uint8Array, revision: number, value: Uint8Array | undefined): void {
+  #put(key: Uint8Array, revision: number, value: Uint8Array | undefined, lease?: bigint): void {
     const name = Buffer.from(key).toString()
     const versions = this.#versions.get(name)
     const last = versions?.at(-1)
@@ -289,7 +297,7 @@ export class Ledger {
         this.#broken('no false failure', `${name} = ${version.value} was applied after being refused`)
       }
     }
-    this.leased.changed(name)
+    this.leased.changed(name, lease)
     if (versions === undefined) this.#versions.set(name, [version])
     else versions.push(version)
     const change = { key: name, before: last, now: version }
@@ -414,6 +422,19 @@ export class Ledger {
     if (version?.value === undefined) return false
     return 'value' in expected ? version.value === expected.value : version.revision === expected.modRevision
   }
+}
+
+/** The steps of the branches that a transaction took, including nested ones. */
+function executedSteps(
+  { then, otherwise }: Transaction,
+  succeeded: boolean,
+  results: readonly StepResponse[],
+): Step[] {
+  return (succeeded ? then : otherwise).flatMap((step, i) => {
+    const result = results[i]
+    const isNested = step.type === 'transaction' && result?.type === 'transaction'
+    return isNested ? executedSteps(step, result.succeeded, result.results) : [step]
+  })
 }
 
 /** True for a linearizable read that includes this key. */

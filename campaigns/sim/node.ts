@@ -7,6 +7,7 @@ import {
 } from '../../src/errors.ts'
 import { decodeFeatureLevel, Level, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import type { ApplyResult, StateMachine } from '../../src/kv/types.ts'
+import type { CallerIdentity } from '../../src/kv/access/identity.ts'
 import { membersOf } from '../../src/raft/configuration.ts'
 import { EntryKind, type LogEntry, type NodeId } from '../../src/raft/types.ts'
 import { resolveConfig, type NodeConfig } from '../../src/config/config.ts'
@@ -91,7 +92,7 @@ export interface NodeSetup {
   /** The highest feature level that it supports before its upgrade, if the plan includes one. */
   readonly oldLevel: number
   /** Replaces authentication. */
-  readonly userOf: (caller: Caller) => string | undefined
+  readonly userOf: (caller: Caller) => CallerIdentity
   /** If true, clients cannot reach it. Default: false. */
   readonly isHidden?: boolean
 }

@@ -266,7 +266,7 @@ class Run {
     if (!this.#within(limit, () => takers.every(({ isServed }) => isServed)))
       this.#world.broken(
         'locks',
-        `a client is still waiting for a lock ${Math.round(limit)} ms after the faults ended`,
+        `a client is still waiting for a lock, a job or a mirror ${Math.round(limit)} ms after the faults ended`,
       )
   }
 

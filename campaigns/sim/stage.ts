@@ -46,11 +46,15 @@ export class Stage {
         this.trace.note('!', () => `${fault.name}, for ${Math.round(durationMs)} ms`)
         this.faults.set(fault.name, (this.faults.get(fault.name) ?? 0) + 1)
         const undo = fault.apply(target, rng)
-        if (undo === undefined) return
-        this.#activeFaults.add(undo)
-        this.events.after(durationMs, () => this.#end(undo))
+        if (undo !== undefined) this.undoAfter(durationMs, undo)
       })
     }
+  }
+
+  /** Ends a fault after this many milliseconds, or when all faults end. */
+  undoAfter(durationMs: number, undo: Undo): void {
+    this.#activeFaults.add(undo)
+    this.events.after(durationMs, () => this.#end(undo))
   }
 
   /** Ends the active faults and cancels the remaining ones. */

@@ -16,12 +16,12 @@ export interface WorldView extends Stage, FaultTarget, NodeHost {
   readonly ledger: Ledger
   readonly locks: readonly WatchedLock[]
   readonly watches: Map<string, number>
-  readonly turns: Map<string, number>
   readonly leaderNode: SimulatedNode | undefined
   changeRights(change: AccessChange): void
   writeAsRoot(operation: Operation): Promise<CommandResult | undefined>
   nextWrittenKey(): Promise<string>
   countRequest(what: string): void
+  countTurn(what: string): void
   sending(request: ClientRequest): void
   refused(node: SimulatedNode, error: ErrorDetail): void
   ended(recorded: RecordedOp, before: LedgerPosition): void

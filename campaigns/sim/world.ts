@@ -17,6 +17,8 @@ import type { TraceLine } from './trace.ts'
 import { StoredStates } from './stored.ts'
 import { SimulatedClient } from './workload/client.ts'
 import { LockTaker } from './locks/lock-taker.ts'
+import type { Contender } from './locks/contender.ts'
+import { TaskRunner } from './locks/task-runner.ts'
 import { WatchedLock } from './locks/watched-lock.ts'
 import { LeaseHolder } from './workload/lease-holder.ts'
 import { UNTRACKED_PREFIX, isFast, type RecordedOp, type ClientRequest } from './workload/operation.ts'
@@ -53,7 +55,7 @@ export class World extends Stage implements WorldView {
   readonly clients: readonly SimulatedClient[]
   readonly unaryClients: readonly UnaryClient[]
   readonly holders: readonly LeaseHolder[]
-  readonly takers: readonly LockTaker[]
+  readonly takers: readonly Contender[]
   /** The locks that the takers compete for. */
   readonly locks: readonly WatchedLock[]
   /** One per client process. */
@@ -112,7 +114,11 @@ export class World extends Stage implements WorldView {
     this.unaryClients = unary.map((name, i) => new UnaryClient(this, name, homes[i]!))
     const holders = Array.from({ length: plan.leaseHolders }, (_, i) => `h${i + 1}`)
     this.holders = holders.map((name) => new LeaseHolder(this, name))
-    this.takers = takers.map((name) => new LockTaker(this, name))
+    this.takers = takers.map((name) =>
+      plan.swarm?.taskRunners.includes(name)
+        ? new TaskRunner(this, name, this.swarm!)
+        : new LockTaker(this, name),
+    )
     this.watchers = this.clients.map(({ process }) => new SimulatedWatcher(this, process))
   }
 
@@ -193,6 +199,10 @@ export class World extends Stage implements WorldView {
       const others = configuration.voters.includes(node.id) ? 'followers' : 'learners'
       this.countRequest(`reads at ${role === 'leader' ? 'leaders' : others}`)
     }
+  }
+
+  countTurn(what: string): void {
+    this.turns.set(what, (this.turns.get(what) ?? 0) + 1)
   }
 
   countRequest(what: string): void {

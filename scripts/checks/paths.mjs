@@ -204,12 +204,5 @@ export const PATHS = {
     'src/client/credentials.ts',
     'src/client/token-renewal.ts',
   ],
-  mutants: [
-    'campaigns/mutants/',
-    ...STORE,
-    ...RECOVERY,
-    'src/client/dispatch/',
-    'src/requests/',
-    'src/server/',
-  ],
+  mutants: ['campaigns/mutants/', ...STORE, ...RECOVERY, 'src/client/', 'src/requests/', 'src/server/'],
 }

@@ -141,7 +141,8 @@ async function serveTerm(
   const signal = anyOf(leadership.signal, stop)
   try {
     if (!signal.aborted) await task({ key: leadership.key, token: leadership.token, signal })
-    if (!signal.aborted) await new Promise((resolve) => signal.addEventListener('abort', resolve))
+    if (!signal.aborted)
+      await new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }))
     return signal.reason
   } catch (error) {
     // Aborted tasks usually end by throwing.

@@ -1,6 +1,6 @@
-import { type Mutant, swarm, tests } from '../mutant.ts'
+import { type Mutant, swarm } from '../mutant.ts'
 
-/** Bugs that lie between two features. No scenario is written for those that the swarm has to come across. */
+/** Bugs that lie between two features. No scenario is written for them: the swarm has to come across each. */
 export const GUARDS: readonly Mutant[] = [
   {
     name: 'held-feature-level-rises',
@@ -36,8 +36,7 @@ export const GUARDS: readonly Mutant[] = [
         replace: `required <= archived`,
       },
     ],
-    // The swarm does not reach this case within its seeds.
-    caughtBy: tests('replica/state/history'),
+    caughtBy: swarm('archive', 'history-limits', 'no mixed-releases', 'no rate-limits'),
   },
   {
     name: 'guard-standby-refuses-deletes',

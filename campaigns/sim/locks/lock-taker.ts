@@ -1,12 +1,7 @@
-import type { BalsaClient } from '../../../src/client/client.ts'
 import type { Lock } from '../../../src/client/locks.ts'
 import { BalsaError, type ErrorCode } from '../../../src/errors.ts'
-import { Rng } from '../engine/rng.ts'
-import { Process } from '../engine/process.ts'
-import { clockRateOf } from '../settings.ts'
-import { createClient } from '../workload/library.ts'
 import { MAX_TTL_MS } from '../workload/lease-holder.ts'
-import type { WorldView } from '../world-view.ts'
+import { Contender } from './contender.ts'
 import type { Grant, WatchedLock } from './watched-lock.ts'
 
 /** The mean time for which a lock is held while faults are active, in milliseconds. */
@@ -31,43 +26,22 @@ const EXPECTED_ERRORS: readonly ErrorCode[] = [
  * Repeatedly acquires a lock with the client library and writes while holding it, then either releases it or crashes.
  * It reports every result to the `WatchedLock`.
  */
-export class LockTaker {
-  readonly name: string
-  readonly #world: WorldView
-  readonly #rng: Rng
-  #process: Process
-  #client: BalsaClient
+export class LockTaker extends Contender {
   /** The locks that it still has to acquire after the faults have ended. */
   readonly #wanted = new Set<WatchedLock>()
   #isTakingTurns = false
   #stopped = false
-
-  constructor(world: WorldView, name: string) {
-    this.name = name
-    this.#world = world
-    this.#rng = Rng.of(world.plan.seed, `lock taker ${name}`)
-    ;[this.#process, this.#client] = this.#spawn()
-  }
 
   start(): void {
     this.#isTakingTurns = true
     void this.#takeTurns()
   }
 
-  pause(): void {
-    this.#process.pause()
-  }
-
-  resume(): void {
-    this.#process.resume()
-  }
-
-  /** Called when the faults have ended. Acquires each lock once more. */
-  heal(): void {
-    this.resume()
-    if (!this.#process.alive) this.#restart()
+  /** Acquires each lock once more. */
+  override heal(): void {
+    super.heal()
     this.#stopped = true
-    for (const lock of this.#world.locks) {
+    for (const lock of this.world.locks) {
       this.#wanted.add(lock)
       void this.#acquireEventually(lock)
     }
@@ -78,50 +52,16 @@ export class LockTaker {
     return !this.#isTakingTurns && this.#wanted.size === 0
   }
 
-  /** Releases everything. */
-  end(): void {
-    void this.#client.close()
-  }
-
-  /** Pauses the process for a while. On resuming, it does not yet know whether it has lost the lock. */
-  #stall(): Promise<void> {
-    this.#count('pauses')
-    this.pause()
-    this.#world.events.after(this.#rng.exponential(MAX_TTL_MS), () => this.resume())
-    return this.#sleep(0)
-  }
-
-  #spawn(): [Process, BalsaClient] {
-    const { events, plan, ids } = this.#world
-    const process = new Process(this.name, events)
-    process.clock.setRate(clockRateOf(plan, this.name))
-    return [process, createClient(process, this.#world, ids, this.#rng)]
-  }
-
-  #restart(): void {
-    if (this.#process.alive) return
-    ;[this.#process, this.#client] = this.#spawn()
-    this.start()
-  }
-
-  /** Kills the process without any cleanup. */
-  #die(): void {
-    this.#count('holders dead')
-    this.#process.kill()
-    this.#world.network.died(this.#process, this.#rng.chance(0.3))
-    this.#world.events.after(this.#rng.exponential(1000), () => this.#restart())
-  }
-
   async #takeTurns(): Promise<void> {
     while (!this.#stopped) {
-      await this.#acquire(this.#rng.pick(this.#world.locks))
-      await this.#sleep(this.#rng.exponential(300))
+      await this.#acquire(this.rng.pick(this.world.locks))
+      await this.process.sleep(this.rng.exponential(300))
     }
     this.#isTakingTurns = false
   }
 
   async #acquireEventually(wanted: WatchedLock): Promise<void> {
-    while (!(await this.#acquire(wanted))) await this.#sleep(100)
+    while (!(await this.#acquire(wanted))) await this.process.sleep(100)
     this.#wanted.delete(wanted)
   }
 
@@ -129,12 +69,12 @@ export class LockTaker {
   async #acquire(wanted: WatchedLock): Promise<boolean> {
     const controller = new AbortController()
     const giveUp = (): void => {
-      if (this.#world.isInjectingFaults) controller.abort()
+      if (this.world.isInjectingFaults) controller.abort()
     }
-    const timer = this.#process.clock.after(this.#rng.exponential(WAIT_MS), giveUp)
-    const ttlMs = Math.round(this.#rng.between(1000, MAX_TTL_MS))
+    const timer = this.process.clock.after(this.rng.exponential(WAIT_MS), giveUp)
+    const ttlMs = Math.round(this.rng.between(1000, MAX_TTL_MS))
     try {
-      const lock = await this.#client.lock(wanted.name, {
+      const lock = await this.client.lock(wanted.name, {
         ttlMs,
         permits: wanted.permits,
         signal: controller.signal,
@@ -151,22 +91,25 @@ export class LockTaker {
   }
 
   async #workWhileHolding({ key, token, signal }: Lock, lock: WatchedLock): Promise<void> {
-    const grant: Grant = { holder: this.name, process: this.#process, key, token, signal }
-    this.#count('granted')
-    this.#world.trace.note(this.name, () => `acquires ${lock.name} with token ${token}`)
+    const grant: Grant = { holder: this.name, process: this.process, key, token, signal }
+    this.count('granted')
+    this.world.trace.note(this.name, () => `acquires ${lock.name} with token ${token}`)
     lock.granted(grant)
-    const { clock } = this.#process
-    const end = clock.now() + this.#rng.exponential(HOLD_MS)
+    const { clock } = this.process
+    const end = clock.now() + this.rng.exponential(HOLD_MS)
     do {
-      if (this.#world.isInjectingFaults && this.#rng.chance(0.03)) await this.#stall()
+      if (this.world.isInjectingFaults && this.rng.chance(0.03)) {
+        this.stall(this.rng.exponential(MAX_TTL_MS))
+        await this.process.sleep(0)
+      }
       lock.writeExternal(grant)
       await this.#write(lock, grant)
-      await this.#sleep(this.#rng.exponential(WRITE_INTERVAL_MS))
-    } while (this.#world.isInjectingFaults && clock.now() < end && !signal.aborted)
+      await this.process.sleep(this.rng.exponential(WRITE_INTERVAL_MS))
+    } while (this.world.isInjectingFaults && clock.now() < end && !signal.aborted)
     if (!signal.aborted) return
     const { code, message } = signal.reason as BalsaError
-    this.#count(`lost ${code}`)
-    this.#world.trace.note(this.name, () => `loses ${lock.name}: ${message}`)
+    this.count(`lost ${code}`)
+    this.world.trace.note(this.name, () => `loses ${lock.name}: ${message}`)
     if (code === 'ABORTED') lock.deposed(grant)
   }
 
@@ -174,36 +117,27 @@ export class LockTaker {
   async #write(lock: WatchedLock, grant: Grant): Promise<void> {
     const { key, token } = grant
     try {
-      const { succeeded } = await this.#client.transaction({
+      const { succeeded } = await this.client.transaction({
         if: [{ key, createRevision: token }],
         then: [{ put: lock.guarded, value: `${token}` }],
       })
       lock.writeCompleted(grant, succeeded)
-      this.#count(succeeded ? 'writes' : 'late writes refused')
+      this.count(succeeded ? 'writes' : 'late writes refused')
     } catch (error) {
       this.#failed(error)
     }
   }
 
   async #release(lock: Lock): Promise<void> {
-    if (!this.#world.isInjectingFaults || this.#rng.chance(0.7)) return lock.release()
-    this.#die()
+    if (!this.world.isInjectingFaults || this.rng.chance(0.7)) return lock.release()
+    this.die()
     // Never resolves, because the process is dead.
-    return this.#sleep(0)
+    return this.process.sleep(0)
   }
 
   #failed(error: unknown): void {
     if (!(error instanceof BalsaError)) throw error
-    if (!EXPECTED_ERRORS.includes(error.code)) this.#world.broken('locks', `${this.name}: ${String(error)}`)
-    this.#count(`failed ${error.code}`)
-  }
-
-  #count(what: string): void {
-    const { turns } = this.#world
-    turns.set(what, (turns.get(what) ?? 0) + 1)
-  }
-
-  #sleep(milliseconds: number): Promise<void> {
-    return new Promise((resolve) => this.#process.clock.after(milliseconds, resolve))
+    if (!EXPECTED_ERRORS.includes(error.code)) this.world.broken('locks', `${this.name}: ${String(error)}`)
+    this.count(`failed ${error.code}`)
   }
 }

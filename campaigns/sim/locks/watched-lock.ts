@@ -35,6 +35,12 @@ export class WatchedLock {
     this.#broken = (what) => broken('locks', `${name}: ${what}`)
   }
 
+  /** The front of the queue. */
+  get first(): Pick<Grant, 'key' | 'token'> | undefined {
+    const [first] = this.#queue
+    return first && { key: first[0], token: first[1] }
+  }
+
   /** A key was changed in the committed log. */
   changed({ key, now }: LedgerChange): void {
     if (key === this.guarded) this.#written(Number(now.value))
@@ -76,13 +82,13 @@ export class WatchedLock {
   }
 
   #checkTurn(grant: Grant): void {
-    if (!reliesOnLock(grant)) return
     const holders = [...this.#queue.keys()].slice(0, this.permits)
     const [first] = holders
     if (holders.includes(grant.key)) return
     if (this.#queue.has(grant.key))
       this.#broken(`${nameOf(grant)} acquired it ahead of ${first}, which was queued first`)
-    else this.#broken(`${nameOf(grant)} still relies on it after its queue key was deleted`)
+    else if (reliesOnLock(grant))
+      this.#broken(`${nameOf(grant)} still relies on it after its queue key was deleted`)
   }
 
   #written(token: number): void {

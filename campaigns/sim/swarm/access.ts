@@ -8,12 +8,12 @@ import { Rng } from '../engine/rng.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import type { NodeSetup } from '../node.ts'
 import type { WorldView } from '../world-view.ts'
-import { externalIdentity } from '../../../src/kv/access/identity.ts'
+import { EXPIRED_TOKEN, externalIdentity } from '../../../src/kv/access/identity.ts'
 import { bindingId } from '../../../src/kv/access/issuers.ts'
 import { type Binding, type Issuer, NO_ISSUER } from '../../../src/wire/issuers.ts'
-import { STANDBY_SITE } from './features.ts'
+import { STANDBY_SITE, type SwarmPlan } from './features.ts'
 
-/** The user and role of all applications. */
+/** The user and role of all applications. A task runner has this role, but a user of its own. */
 const APP = 'app'
 
 /** The permission to write these keys comes and goes. */
@@ -43,23 +43,14 @@ const EXTERNAL_APP = externalIdentity(
   [APP, GUARDED_ROLE].map((role) => bindingId(ISSUER, bindingFor(role))),
 )
 
-/**
- * Passwords and signatures are checked on other threads, so callers are identified by their machines, or by a bare
- * name.
- */
-export function identifier(hasIssuer: boolean): NodeSetup['userOf'] {
-  const app = hasIssuer ? EXTERNAL_APP : APP
-  return ({ address = '', authorization }) =>
-    authorization === ROOT || address.startsWith('operator') || address.startsWith(STANDBY_SITE) ? ROOT : app
-}
-
 /** Sets up access control, then keeps turning it on and off, and granting and revoking a permission. */
 export class SimulatedAccess {
   readonly #world: WorldView
   readonly #rng: Rng
   #hasGuardedChange = false
-
   readonly #hasIssuer: boolean
+  /** The task runners whose tokens have expired. */
+  readonly #expired = new Set<string>()
 
   constructor(world: WorldView, hasIssuer: boolean) {
     this.#hasIssuer = hasIssuer
@@ -67,13 +58,37 @@ export class SimulatedAccess {
     this.#rng = Rng.of(world.plan.seed, 'access')
   }
 
+  /**
+   * Passwords and signatures are checked on other threads, so callers are identified by their machines, or by a bare
+   * name.
+   */
+  readonly userOf: NodeSetup['userOf'] = ({ address = '', authorization }) => {
+    if (authorization === ROOT || address.startsWith('operator') || address.startsWith(STANDBY_SITE))
+      return ROOT
+    const runner = this.#world.plan.swarm!.taskRunners.find((name) => address.startsWith(name))
+    if (runner !== undefined) return this.#expired.has(runner) ? EXPIRED_TOKEN : runner
+    return this.#hasIssuer ? EXTERNAL_APP : APP
+  }
+
+  /** A task runner's token expires, and is replaced after this many milliseconds. */
+  expireToken(runner: string, milliseconds: number): void {
+    if (this.#world.leaderNode?.replica?.accessControl.enabled !== true) return
+    this.#world.trace.note(runner, () => `has an expired token for ${Math.round(milliseconds)} ms`)
+    this.#expired.add(runner)
+    this.#world.undoAfter(milliseconds, () => void this.#expired.delete(runner))
+  }
+
+  /** A task runner loses its role, until the next round of changes grants it again. */
+  revokeRole(runner: string): void {
+    this.#propose({ action: 'revokeRole', user: runner, role: APP })
+  }
+
   start(): void {
     const world = this.#world
     const accessControl = world.leaderNode?.replica?.accessControl
-    const [step] = accessControl === undefined ? [] : missingSteps(accessControl, this.#hasIssuer)
+    const [step] = accessControl === undefined ? [] : missingSteps(accessControl, world.plan.swarm!)
     const change = step ?? (accessControl && this.#nextChange(accessControl))
-    if (change !== undefined)
-      world.changeRights({ user: '', role: '', password: NO_BYTES, permission: null, force: true, ...change })
+    if (change !== undefined) this.#propose(change)
     world.events.after(accessControl && !step ? this.#rng.exponential(800) : 100, () => this.start())
   }
 
@@ -83,15 +98,26 @@ export class SimulatedAccess {
 
   applied({ data, index, kind }: LogEntry, result: ApplyResult, { accessControl }: StateMachine): void {
     if (kind === EntryKind.Session && 'code' in result && result.code !== 'SESSION_EXPIRED') {
-      // Only anonymous changes may be refused: the applications never lose their login.
+      // Only changes without a valid login may be refused.
       const { byLeader, type, user } = decodeSessionChange(data)
-      if (type === 'close' && (byLeader === true || user !== undefined))
+      if (type === 'close' && (byLeader === true || (user !== undefined && user !== EXPIRED_TOKEN.stored)))
         this.#world.broken('permissions', `entry ${index} could not close a session: ${result.message}`)
     }
     const isForbidden = this.#hasGuardedChange && accessControl.enabled && !this.#isGranted(accessControl)
     this.#hasGuardedChange = false
     if (isForbidden && kind === EntryKind.Command && decodeCommand(data).user !== ROOT)
       this.#world.broken('permissions', `entry ${index} changed a key that its user may not write`)
+  }
+
+  #propose(change: Change): void {
+    this.#world.changeRights({
+      user: '',
+      role: '',
+      password: NO_BYTES,
+      permission: null,
+      force: true,
+      ...change,
+    })
   }
 
   #isGranted(accessControl: AccessControl): boolean {
@@ -111,7 +137,7 @@ export class SimulatedAccess {
 
 type Change = Partial<AccessChange> & Pick<AccessChange, 'action'>
 
-function missingSteps(accessControl: AccessControl, hasIssuer: boolean): Change[] {
+function missingSteps(accessControl: AccessControl, { hasIssuer, taskRunners }: SwarmPlan): Change[] {
   const steps: [isDone: boolean, Change][] = [
     [accessControl.user(APP) !== undefined, { action: 'addUser', user: APP }],
     [accessControl.user(ROOT) !== undefined, { action: 'addUser', user: ROOT }],
@@ -122,6 +148,11 @@ function missingSteps(accessControl: AccessControl, hasIssuer: boolean): Change[
       { action: 'grantPermission', role: APP, permission },
     ]),
   ]
+  for (const user of taskRunners)
+    steps.push(
+      [accessControl.user(user) !== undefined, { action: 'addUser', user }],
+      [accessControl.user(user)?.roles.includes(APP) === true, { action: 'grantRole', user, role: APP }],
+    )
   if (hasIssuer)
     steps.push(
       [accessControl.role(GUARDED_ROLE) !== undefined, { action: 'addRole', role: GUARDED_ROLE }],

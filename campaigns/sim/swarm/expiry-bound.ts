@@ -41,14 +41,35 @@ export class ExpiryBound {
       void world.writeAsRoot(NOTHING)
     }
     await tickAfter(replica, CHECK_MS)
-    await tickAfter(replica, ttlMs + CHECK_MS)
-    // The expiry has been proposed by now. In a long queue, a fair batch may let the first write overtake it.
-    if (!(await world.writeAsRoot(NOTHING)) || !(await world.writeAsRoot(NOTHING))) return
-    if (world.leaderNode?.replica !== replica || replica.core.view().term !== term) return
+    if (!(await outwait(world, replica, term, ttlMs))) return
     world.countRequest('expiries checked against their bound')
     if (replica.machine.leases.find(lease) !== undefined)
       world.broken('leases', `lease ${lease}, with a TTL of ${ttlMs} ms, expires too late at ${node.id}`)
   }
+}
+
+/** Checks the same bound for the lock of a process that has just died. */
+export async function expectDeadHolderExpiry(world: WorldView, lease: bigint, ttlMs: number): Promise<void> {
+  const replica = world.leaderNode?.replica
+  if (replica === undefined) return
+  const { term } = replica.core.view()
+  // A new leader starts its timers once it has applied an entry.
+  if (!(await world.writeAsRoot(NOTHING))) return
+  await tickAfter(replica, CHECK_MS)
+  const endsAt = replica.machine.leases.find(lease)?.endsAt
+  if (endsAt === undefined || !(await outwait(world, replica, term, ttlMs))) return
+  world.countTurn('dead holders checked against their bound')
+  // The end moves if a renewal was still on its way.
+  if (replica.machine.leases.find(lease)?.endsAt === endsAt)
+    world.broken('locks', `the lease ${lease} of a dead holder, with a TTL of ${ttlMs} ms, expires too late`)
+}
+
+/** Waits until a lease whose timer is running must have ended. Resolves to false if the term ends first. */
+async function outwait(world: WorldView, replica: Replica, term: number, ttlMs: number): Promise<boolean> {
+  await tickAfter(replica, ttlMs + CHECK_MS)
+  // The expiry has been proposed by now. In a long queue, a fair batch may let the first write overtake it.
+  if (!(await world.writeAsRoot(NOTHING)) || !(await world.writeAsRoot(NOTHING))) return false
+  return world.leaderNode?.replica === replica && replica.core.view().term === term
 }
 
 /** Resolves at a node's first periodic work after this much time on its clock, or never if it stops first. */

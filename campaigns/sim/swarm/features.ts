@@ -19,6 +19,7 @@ export const FEATURES = Object.freeze([
   'standby',
   'counters',
   'semaphores',
+  'jobs',
 ] as const)
 
 export type Feature = (typeof FEATURES)[number]
@@ -37,6 +38,8 @@ export interface SwarmPlan {
   /** A node that joins as a learner, in addition to `Plan.nodes`. */
   readonly readReplica: NodeId | undefined
   readonly standbyNodes: number
+  /** The lock takers that run tasks and jobs. */
+  readonly taskRunners: readonly string[]
   /** With access control, applications log in with an issuer's tokens. */
   readonly hasIssuer: boolean
   /** In bytes. A node that is not listed has no limit. */

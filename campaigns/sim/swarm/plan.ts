@@ -32,7 +32,7 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
     only: undefined,
     rate: options.rate ?? 8,
     leaseHolders: options.leaseHolders ?? Number(has('leases')),
-    lockTakers: options.lockTakers ?? (has('semaphores') ? 3 : 2 * Number(has('leases'))),
+    lockTakers: options.lockTakers ?? (has('semaphores') || has('jobs') ? 3 : 2 * Number(has('leases'))),
   })
   const voters = Array.from({ length: base.nodes }, (_, i) => `n${i + 1}`)
   const readReplica = has('read-replicas') ? `n${base.nodes + 1}` : undefined
@@ -66,6 +66,7 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
           : Level.First,
       readReplica,
       standbyNodes,
+      taskRunners: has('jobs') ? ['t2', 't3'] : [],
       // They have their tokens from the start, which no older release accepts.
       hasIssuer: !has('mixed-releases') && Rng.of(seed, 'issuer').chance(0.5),
       memory: has('low-memory') ? memoryOf(rng, voters, readReplica, standbyNodes) : new Map(),
@@ -80,7 +81,10 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
 /** The density varies too: a feature can hide a fault of another, and some faults need many features. */
 function drawFeatures(rng: Rng): Feature[] {
   const density = rng.pick([0.25, 0.4, 0.4, 0.7])
-  return FEATURES.filter(() => rng.chance(density))
+  const drawn = FEATURES.filter(() => rng.chance(density))
+  // Leases rule out clock faults and the deletion of all keys, so jobs join only the runs that have leases anyway.
+  const hasLeases = drawn.includes('leases') || drawn.includes('semaphores')
+  return drawn.filter((feature) => feature !== 'jobs' || hasLeases)
 }
 
 function defaultHistory(): RetentionPolicy {

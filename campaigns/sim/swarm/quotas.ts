@@ -63,6 +63,14 @@ export class SimulatedQuotas {
     })
   }
 
+  /** Leaves no room under a prefix for this many milliseconds. */
+  fill(prefix: string, milliseconds: number): void {
+    const quota: Quota = { prefix: Buffer.from(prefix), maxKeys: 1, maxBytes: 1, mode: 'enforce' }
+    this.#world.countTurn('quotas filled')
+    this.#world.changeRights(toAccessChange({ action: 'setQuota', quota }))
+    this.#world.undoAfter(milliseconds, () => this.#change(prefix, true))
+  }
+
   sending(request: ClientRequest): void {
     for (const [, value] of effectsOf(request))
       if (value !== undefined) this.#sentAfter.set(value, this.#expected.length - 1)

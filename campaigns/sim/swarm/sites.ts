@@ -7,6 +7,7 @@ import { Cluster } from '../recovery/cluster.ts'
 import { runOnLeader } from '../recovery/commands.ts'
 import { RecoveryWorld } from '../recovery/world.ts'
 import { LOCATION } from '../recovery/target.ts'
+import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import type { WorldView } from '../world-view.ts'
 import { STANDBY_SITE } from './features.ts'
 
@@ -15,6 +16,19 @@ const SITE = 'n'
 
 /** The interval at which a restore point is rebuilt, in milliseconds. */
 const CHECK_MS = 4000
+
+/** The largest history limit that is exceeded on purpose. */
+const MAX_OVERFLOWN_BYTES = 4096
+
+/**
+ * A compaction has to wait for the archive only if history is beyond twice its limit, and the archive is behind the
+ * previous timestamp, which is a second old. Small values and a short lag rarely get there, so some runs aim for it.
+ */
+function overflowsHistory({ history, seed, swarm }: WorldView['plan']): boolean {
+  // The response budget that comes with rate limits has no room for large values.
+  const isPossible = swarm!.features.has('archive') && !swarm!.features.has('rate-limits')
+  return isPossible && history.maxHistoryBytes <= MAX_OVERFLOWN_BYTES && Rng.of(seed, 'overflow').chance(0.8)
+}
 
 /** Gives a cluster an archive, a standby or both, with the checks of the recovery simulation. */
 export class SwarmSites {
@@ -40,7 +54,7 @@ export class SwarmSites {
       ]),
       epochMs: Date.UTC(2026, 5, 1, 12) - rng.below(plan.troubleMs),
       rate: 0,
-      lagMs: rng.pick([200, 1000, 5000]),
+      lagMs: Math.max(rng.pick([200, 1000, 5000]), overflowsHistory(plan) ? 5000 : 0),
       keepMs: rng.pick([6000, 86_400_000]),
       isEtcd: false,
       oldUntilMs: plan.upgrades.size > 0 ? rng.between(0, plan.troubleMs) : 0,
@@ -56,6 +70,7 @@ export class SwarmSites {
     const world = this.#world
     const tasks = [
       world.plan.swarm!.features.has('archive') && this.#keepArchiving(),
+      overflowsHistory(world.plan) && this.#overflowHistory(),
       this.standby && this.#keepFollowing(this.standby.start()),
     ]
     for (const task of tasks) if (task) task.catch((error: unknown) => world.threw(error))
@@ -85,6 +100,17 @@ export class SwarmSites {
     while (this.#world.isInjectingFaults) {
       await this.#process.sleep(CHECK_MS)
       await recovery.archives.check([primary])
+    }
+  }
+
+  async #overflowHistory(): Promise<void> {
+    const world = this.#world
+    const { maxHistoryBytes } = world.plan.history
+    const key = Buffer.from(`${UNTRACKED_PREFIX}overflow`)
+    for (let number = 1; world.isInjectingFaults; number++) {
+      const value = Buffer.from(`overflow ${number}`.padEnd(number % 2 === 1 ? 2 * maxHistoryBytes : 0))
+      void world.writeAsRoot({ type: 'put', key, value })
+      await this.#process.sleep(500)
     }
   }
 

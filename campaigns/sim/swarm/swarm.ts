@@ -1,9 +1,10 @@
 import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import type { LogEntry } from '../../../src/raft/types.ts'
 import type { LedgerChange } from '../ledger-types.ts'
+import { JobBoard } from '../locks/job-board.ts'
 import { DEFAULT_SETUP, type NodeSetup } from '../node.ts'
 import type { WorldView } from '../world-view.ts'
-import { identifier, SimulatedAccess } from './access.ts'
+import { SimulatedAccess } from './access.ts'
 import { BulkWriter } from './bulk-writer.ts'
 import { SimulatedCounters } from './counters.ts'
 import { ExpiryBound } from './expiry-bound.ts'
@@ -23,21 +24,23 @@ export class Swarm {
   readonly access: SimulatedAccess | undefined
   readonly bulkWriter: BulkWriter | undefined
   readonly counters: SimulatedCounters | undefined
+  readonly jobs: JobBoard | undefined
   readonly #expiryBound: ExpiryBound | undefined
 
   constructor(world: WorldView, { features, oldLevel, hasIssuer }: SwarmPlan) {
     const hasAny = (...wanted: readonly Parameters<typeof features.has>[0][]): boolean =>
       wanted.some((feature) => features.has(feature))
+    this.access = hasAny('access-control') ? new SimulatedAccess(world, hasIssuer) : undefined
     this.setup = {
       ...DEFAULT_SETUP,
       oldLevel,
-      ...(hasAny('access-control') && { userOf: identifier(hasIssuer) }),
+      ...(this.access && { userOf: this.access.userOf }),
     }
     this.guards = new GuardChecks(world)
     this.sites = hasAny('archive', 'standby') ? new SwarmSites(world, this.setup) : undefined
     this.operator = new SwarmOperator(world, this.guards, this.sites)
     this.quotas = hasAny('quotas', 'rate-limits') ? new SimulatedQuotas(world) : undefined
-    this.access = hasAny('access-control') ? new SimulatedAccess(world, hasIssuer) : undefined
+    this.jobs = hasAny('jobs') ? new JobBoard(world) : undefined
     this.bulkWriter = hasAny('large-deletes', 'low-memory') ? new BulkWriter(world) : undefined
     this.counters = hasAny('counters') ? new SimulatedCounters(world) : undefined
     this.#expiryBound = hasAny('leases') ? new ExpiryBound(world) : undefined
@@ -52,6 +55,7 @@ export class Swarm {
   changed(change: LedgerChange): void {
     this.quotas?.changed(change)
     this.access?.changed(change)
+    this.jobs?.changed(change)
     this.counters?.changed(change)
   }
 

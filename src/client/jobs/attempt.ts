@@ -8,7 +8,7 @@ import { keyGoneError } from '../queue.ts'
 import type { Reporter } from '../monitoring/reporter.ts'
 import type { Requests } from '../requests.ts'
 import type { Entry } from '../results.ts'
-import { isOutage, retryOutages } from '../retry.ts'
+import { abortedBy, isOutage, retryOutages } from '../retry.ts'
 import type { Runtime } from '../runtime.ts'
 import type { If, Operation, ResultsByKind } from '../transaction.ts'
 import { isDone, isRecord, type JobClient, readDetails } from './keys.ts'
@@ -66,6 +66,8 @@ export class Attempt {
       }
     }
     const mayRun = await retryOutages(start, signal)
+    // A lock may have been lost in the frame that brought the last response.
+    if (mayRun && signal.aborted) throw abortedBy(signal)
     this.#startedAt = runtime.clock.now()
     return mayRun
   }

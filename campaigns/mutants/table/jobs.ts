@@ -1,0 +1,142 @@
+import { type Mutant, swarm } from '../mutant.ts'
+
+/** Bugs in the library's jobs, locks and mirrors. */
+export const JOBS: readonly Mutant[] = [
+  {
+    name: 'jobs-stopped-task-recorded',
+    mistake: 'A task that obeys its signal and returns early is recorded as done',
+    edits: [{ file: 'src/client/jobs/once.ts', find: '!lock.hasFinished', replace: 'lock.token < 0' }],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'jobs-no-room-for-record',
+    mistake:
+      "The record does not take the place of the lock's key, so a quota refuses it after the job has run",
+    edits: [
+      { file: 'src/client/jobs/attempt.ts', find: '{ delete: idLock.key }', replace: '{ get: idLock.key }' },
+    ],
+    caughtBy: swarm('jobs', 'quotas'),
+  },
+  {
+    name: 'jobs-error-hides-that-task-ran',
+    mistake: 'A refused record is reported like a job that never started',
+    edits: [
+      {
+        file: 'src/client/jobs/once.ts',
+        find: 'new JobNotRecordedError(message, error, result)',
+        replace: 'new JobNotRecordedError(message, error, result).cause',
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'jobs-forever-expires',
+    mistake: 'A job that is to be remembered forever is forgotten after a day',
+    edits: [
+      {
+        file: 'src/client/jobs/once.ts',
+        find: 'new Attempt(attemptDeps, id, rememberMs, locks)',
+        replace: 'new Attempt(attemptDeps, id, Math.min(rememberMs, DEFAULT_REMEMBER_MS), locks)',
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'jobs-foreign-value-trusted',
+    mistake: "An application's own value in ID/done skips the job",
+    edits: [
+      {
+        file: 'src/client/jobs/keys.ts',
+        find: 'tokenIn(entry.value) !== undefined',
+        replace: 'tokenIn(entry.value) !== -1',
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'jobs-foreign-value-overwritten',
+    mistake: 'The record replaces a value that was written to ID/done while the job ran',
+    edits: [{ file: 'src/client/jobs/attempt.ts', find: '[{ key, exists: false }]', replace: '[]' }],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'jobs-waiter-gives-up',
+    mistake: 'A waiter fails when an outage outlasts its lease, so nobody runs the job',
+    edits: [
+      {
+        file: 'src/client/queue.ts',
+        find: 'unusedLeases >= MAX_UNUSED_LEASES',
+        replace: 'unusedLeases <= MAX_UNUSED_LEASES',
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'jobs-close-frees-lock',
+    mistake: 'Closing the client releases a lock while its task still runs',
+    edits: [{ file: 'src/client/leases.ts', find: '!spared.has(`${held.id}`)', replace: 'spared.size >= 0' }],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'jobs-stop-signal-ignored',
+    mistake: 'The stop signal ends only the wait, and never reaches the task',
+    edits: [
+      {
+        file: 'src/client/locks.ts',
+        find: 'anyOf(this.#ended.signal, this.#stopped.signal, stopSignal)',
+        replace: 'anyOf(this.#ended.signal, this.#stopped.signal, stopSignal && undefined)',
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'jobs-expired-token-reported-as-outage',
+    mistake: 'A lock that is lost to an expired token blames an unreachable cluster',
+    edits: [
+      {
+        file: 'src/client/leases.ts',
+        find: 'renewalError(held, lateMs)',
+        replace: 'renewalError({ ...held, refusal: undefined }, lateMs)',
+      },
+    ],
+    caughtBy: swarm('jobs', 'access-control'),
+  },
+  {
+    name: 'jobs-revoked-role-reported-as-deleted-key',
+    mistake: 'A lock whose watch is refused claims that its key was deleted',
+    edits: [
+      {
+        file: 'src/client/locks.ts',
+        find: 'this.lose(error as BalsaError)',
+        replace: "this.lose(keyGoneError(error ? this.key : ''))",
+      },
+    ],
+    caughtBy: swarm('jobs', 'access-control'),
+  },
+  {
+    name: 'jobs-named-lock-ignored',
+    mistake: 'A job takes only the lock of its id, and overlaps other jobs',
+    edits: [
+      {
+        file: 'src/client/jobs/once.ts',
+        find: 'claimJob(deps, id, { ...options, signal })',
+        replace: 'claimJob(deps, id, { ...options, signal, lock: undefined })',
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'jobs-mirror-keeps-deleted-keys',
+    mistake: 'A mirror that reloads after a compaction keeps the keys that were deleted in the meantime',
+    edits: [{ file: 'src/client/mirror.ts', find: '!latest.has(name)', replace: "name === ''" }],
+    caughtBy: swarm('jobs', 'history-limits'),
+  },
+  {
+    name: 'jobs-mirror-revision-lags',
+    mistake: "In a listener, a mirror's revision is older than its contents",
+    edits: [
+      { file: 'src/client/mirror.ts', find: 'changes[0]!.revision', replace: 'changes[0]!.revision - 1' },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+]

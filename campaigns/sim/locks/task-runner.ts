@@ -1,0 +1,275 @@
+import type { OnceResult } from '../../../src/client/jobs/once.ts'
+import type { Mirror } from '../../../src/client/mirror.ts'
+import { BalsaError } from '../../../src/errors.ts'
+import { expectDeadHolderExpiry } from '../swarm/expiry-bound.ts'
+import type { Swarm } from '../swarm/swarm.ts'
+import type { WorldView } from '../world-view.ts'
+import { Contender } from './contender.ts'
+import type { JobBoard } from './job-board.ts'
+import { RequestLog } from './request-log.ts'
+import { type CallTarget, leaseOfKey, type TaskRun, type Turn, WatchedCall } from './watched-call.ts'
+import { FOREIGN_VALUE, JOB_PREFIX, type WatchedJob } from './watched-job.ts'
+
+/** With two, whatever happens to one call's process or client also hits the other, at any stage. */
+const CONCURRENT_CALLS = 2
+
+/** The mean times of a task, of its cleanup after an abort, and between two calls, in milliseconds. */
+const WORK_MS = 200
+const CLEANUP_MS = 200
+const THINK_MS = 250
+
+/** The delay before a call that must eventually succeed is repeated, in milliseconds. */
+const RETRY_MS = 500
+
+const DAY_MS = 86_400_000
+
+/** Something that happens while a task runs. */
+interface Mishap {
+  readonly weight: number
+  /** If true, the task runs for longer than its TTL, unless it is aborted. */
+  readonly isLong?: boolean
+  readonly happen: () => void
+}
+
+/** Runs tasks with the library's `runOnce`, `lock` and `lead`, disturbs them, and mirrors the keys of the jobs. */
+export class TaskRunner extends Contender {
+  readonly #swarm: Swarm
+  readonly #board: JobBoard
+  /** The calls in progress on the current client. */
+  readonly #calls = new Set<WatchedCall>()
+  #requests!: RequestLog
+  #mirror: Mirror | undefined
+  #isDone = false
+
+  constructor(world: WorldView, name: string, swarm: Swarm) {
+    super(world, name)
+    this.#swarm = swarm
+    this.#board = swarm.jobs!
+  }
+
+  get isServed(): boolean {
+    return this.#isDone && this.#mirror !== undefined && this.#mirror.revision >= this.#board.revision
+  }
+
+  start(): void {
+    this.#adoptClient()
+    this.#work().catch((error: unknown) => this.world.threw(error))
+  }
+
+  override end(): void {
+    if (this.#mirror !== undefined) this.#board.checkMirror(this.#mirror)
+    super.end()
+  }
+
+  #adoptClient(): void {
+    this.#calls.clear()
+    this.#requests = new RequestLog(this.client)
+    this.#keepMirroring().catch((error: unknown) => this.world.threw(error))
+  }
+
+  async #work(): Promise<void> {
+    const { process, rng, world } = this
+    const loop = async (): Promise<void> => {
+      while (world.isInjectingFaults) {
+        await this.#callAnything()
+        await process.sleep(rng.exponential(THINK_MS))
+      }
+    }
+    await Promise.all(Array.from({ length: CONCURRENT_CALLS }, loop))
+    while (!(await this.#runJob(this.#board.lastJob))) await process.sleep(RETRY_MS)
+    while (!(await this.#lead())) await process.sleep(RETRY_MS)
+    this.#isDone = true
+  }
+
+  // ---- calls ----
+
+  #callAnything(): Promise<unknown> {
+    const roll = this.rng.below(100)
+    if (roll < 15) return this.#lock()
+    if (roll < 27) return this.#lead()
+    const job = this.#board.pickJob(this.rng)
+    return roll < 37 ? this.#runOldJob(job).catch(ignoreBalsaError) : this.#runJob(job)
+  }
+
+  #newCall(target: CallTarget): WatchedCall {
+    const { process, rng, world } = this
+    const deps = { world, process, board: this.#board, access: this.#swarm.access, requests: this.#requests }
+    const call = new WatchedCall(deps, target, Math.round(rng.between(1000, 2500)))
+    this.#calls.add(call)
+    if (rng.chance(0.15))
+      this.#disturbIn(rng.exponential(rng.pick([10, 1000])), () =>
+        rng.chance(0.5) ? call.abortWait() : call.stop(),
+      )
+    return call
+  }
+
+  /** Resolves to true if the call succeeds. */
+  async #settle(call: WatchedCall, outcome: Promise<OnceResult<TaskRun>>): Promise<boolean> {
+    try {
+      call.resolved(await outcome)
+      return true
+    } catch (error) {
+      call.rejected(error)
+      return false
+    } finally {
+      this.#calls.delete(call)
+    }
+  }
+
+  #lock(): Promise<boolean> {
+    const lock = this.rng.pick(this.world.locks)
+    const call = this.#newCall({ lock })
+    const options = { ...call.options, permits: lock.permits }
+    const outcome = this.client.lock(lock.name, (turn) => this.#perform(call, turn), options)
+    return this.#settle(
+      call,
+      outcome.then((result) => ({ ran: true, result })),
+    )
+  }
+
+  #runJob(job: WatchedJob): Promise<boolean> {
+    const { rng, world } = this
+    const named = rng.chance(0.25) ? world.locks[0] : undefined
+    const rememberMs = world.isInjectingFaults ? rng.pick([undefined, Infinity, 100, 2500]) : undefined
+    const waitMs = world.isInjectingFaults && rng.chance(0.1) ? rng.pick([0, 500]) : undefined
+    const call = this.#newCall({ job, lock: named ?? job.lock })
+    call.isImpatient = waitMs !== undefined
+    const task = (turn: Turn): Promise<TaskRun> =>
+      this.#perform(call, turn, () => job.finished(turn.token, rememberMs ?? DAY_MS))
+    const options = { ...call.options, lock: named?.name, rememberMs, waitMs }
+    return this.#settle(call, this.client.runOnce(job.id, task, options))
+  }
+
+  /** Follows the protocol of release 0.3.0, with a task that ignores its signal. */
+  async #runOldJob(job: WatchedJob): Promise<void> {
+    const { client, name, process, rng } = this
+    await using lock = await client.lock(job.id, { ttlMs: 1500 })
+    const { key, token, signal } = lock
+    job.lock.granted({ holder: name, process, key, token, signal })
+    if ((await client.get(job.recordKey, { signal })) !== undefined) return
+    await process.sleep(rng.exponential(WORK_MS))
+    job.finished(token, DAY_MS, true)
+    await client.put(job.recordKey, `${token}`, { ttlMs: DAY_MS })
+  }
+
+  /** Campaigns until a term has lasted as long as its task. Resolves to false if the call fails first. */
+  async #lead(): Promise<boolean> {
+    const { election } = this.#board
+    const call = this.#newCall({ lock: election })
+    const serve = async (term: Turn): Promise<void> => {
+      this.count('terms')
+      await this.#perform(call, term)
+      if (!term.signal.aborted) call.stop()
+    }
+    try {
+      await this.client.lead(election.name, serve, { ttlMs: call.ttlMs, signal: call.options.stopSignal })
+      call.resigned()
+      return true
+    } catch (error) {
+      call.gaveUp(error)
+      return false
+    } finally {
+      this.#calls.delete(call)
+    }
+  }
+
+  async #keepMirroring(): Promise<void> {
+    const { client, process } = this
+    this.#mirror = undefined
+    for (; this.client === client; await process.sleep(RETRY_MS)) {
+      const mirror = await client.mirror({ prefix: JOB_PREFIX }, { wait: true }).catch(ignoreBalsaError)
+      if (mirror === undefined) continue
+      const check = (): void => this.#board.checkMirror(mirror)
+      this.#mirror = mirror.on('change', check).on('connect', check).on('disconnect', check)
+      this.count('mirrors')
+      const { code, message } = await new Promise<BalsaError>((resolve) => mirror.on('error', resolve))
+      if (code !== 'UNAUTHENTICATED' && code !== 'PERMISSION_DENIED')
+        this.world.broken('mirrors', `the mirror of ${this.name} stopped: ${message}`)
+      this.#mirror = undefined
+    }
+  }
+
+  // ---- tasks ----
+
+  async #perform(call: WatchedCall, turn: Turn, onFinished?: () => void): Promise<TaskRun> {
+    const { process, rng, world } = this
+    const { signal, markFinished } = turn
+    const run = call.taskStarted(turn)
+    let workMs = rng.exponential(WORK_MS)
+    if (world.isInjectingFaults && rng.chance(0.6)) {
+      const { happen, isLong } = rng.weighted(this.#mishapsOf(call, turn), ({ weight }) => weight)
+      // Some come just too late, while the library records the job or releases the lock.
+      this.#disturbIn(rng.chance(0.8) ? rng.between(0, workMs) : workMs + rng.exponential(5), happen)
+      if (isLong) workMs += call.ttlMs
+    }
+    await new Promise<unknown>((resolve) => {
+      signal.addEventListener('abort', resolve, { once: true })
+      void process.sleep(workMs).then(resolve)
+    })
+    if (signal.aborted) await process.sleep(rng.chance(0.1) ? 1.5 * call.ttlMs : rng.exponential(CLEANUP_MS))
+    const isMarked = markFinished !== undefined && rng.chance(0.4)
+    if (isMarked) markFinished()
+    if (isMarked && signal.aborted) this.count('tasks finished despite an abort')
+    if (markFinished && world.isInjectingFaults && rng.chance(0.15)) run.thrown = new Error('failed')
+    const isFinished = isMarked || !(signal.aborted || run.thrown)
+    call.taskEnded(run, isFinished)
+    if (isFinished) onFinished?.()
+    if (run.thrown) throw run.thrown
+    return run
+  }
+
+  #mishapsOf(call: WatchedCall, { key }: Turn): Mishap[] {
+    const { name, rng, world } = this
+    const { access, quotas } = this.#swarm
+    const { job } = call.target
+    const longMs = call.ttlMs * rng.between(0.7, 1.6)
+    const die = (): void => {
+      this.die()
+      expectDeadHolderExpiry(world, leaseOfKey(key), call.ttlMs).catch((error: unknown) => world.threw(error))
+    }
+    const takeRecordKey = (): void =>
+      void this.client.cas(job!.recordKey, { absent: true }, FOREIGN_VALUE).catch(ignoreBalsaError)
+    const hasQuota = job !== undefined && world.plan.swarm!.features.has('quotas')
+    return [
+      { weight: 1, happen: () => call.abortWait() },
+      { weight: 3, happen: () => call.stop() },
+      { weight: 3, happen: () => this.#replaceClient() },
+      { weight: 1, happen: die },
+      { weight: 1, happen: () => this.stall(longMs) },
+      { weight: 2, happen: () => this.#cutOff(longMs), isLong: rng.chance(0.5) },
+      { weight: job ? 6 : 0, happen: takeRecordKey },
+      { weight: hasQuota ? 4 : 0, happen: () => quotas!.fill(job!.id + rng.pick(['', '/']), longMs) },
+      { weight: access ? 3 : 0, happen: () => access!.expireToken(name, longMs), isLong: rng.chance(0.7) },
+      { weight: access ? 4 : 0, happen: () => access!.revokeRole(name), isLong: true },
+    ]
+  }
+
+  #disturbIn(milliseconds: number, disturb: () => void): void {
+    this.process.clock.after(milliseconds, () => {
+      if (this.world.isInjectingFaults) disturb()
+    })
+  }
+
+  #replaceClient(): void {
+    this.count('clients closed')
+    this.world.trace.note(this.name, () => 'closes its client')
+    for (const call of this.#calls) call.expectStop()
+    void this.client.close()
+    this.client = this.connect()
+    this.#adoptClient()
+  }
+
+  #cutOff(milliseconds: number): void {
+    const { name, world } = this
+    const links = world.ids.flatMap((id) => [[name, id] as const, [id, name] as const])
+    this.count('outages')
+    world.trace.note(name, () => `is cut off for ${Math.round(milliseconds)} ms`)
+    for (const link of links) world.network.block(...link)
+    world.undoAfter(milliseconds, () => links.forEach((link) => world.network.unblock(...link)))
+  }
+}
+
+function ignoreBalsaError(error: unknown): undefined {
+  if (!(error instanceof BalsaError)) throw error
+  return undefined
+}

@@ -1,0 +1,91 @@
+import type { LedgerChange, Version } from '../ledger-types.ts'
+import { UNTRACKED_PREFIX } from '../workload/operation.ts'
+import type { WorldView } from '../world-view.ts'
+import { WatchedLock } from './watched-lock.ts'
+
+export const JOB_PREFIX = `${UNTRACKED_PREFIX}job `
+
+/** An application's own value for the key of a record. */
+export const FOREIGN_VALUE = 'false'
+
+/** A run that did all the work of its job. */
+interface FinishedRun {
+  readonly rememberMs: number
+  /** Release 0.3.0 writes its record over any value. */
+  readonly isOld: boolean
+  readonly at: number
+}
+
+/** Checks each change to a job's record against what its tasks really did. */
+export class WatchedJob {
+  readonly id: string
+  readonly recordKey: string
+  readonly lock: WatchedLock
+  hadForeignValue = false
+  readonly #world: WorldView
+  /** By token. */
+  readonly #finished = new Map<string, FinishedRun>()
+  #current: Version | undefined
+  /** The last revision at which the job had a record; Infinity while it has one. */
+  #doneUntil = 0
+
+  constructor(world: WorldView, id: string) {
+    this.#world = world
+    this.id = id
+    this.recordKey = `${id}/done`
+    this.lock = new WatchedLock(id, (rule, what) => world.broken(rule, what))
+  }
+
+  /** True until anything has been written to the key of its record. */
+  get isOpen(): boolean {
+    return this.#current === undefined
+  }
+
+  wasDoneSince(revision: number): boolean {
+    return this.#doneUntil >= revision
+  }
+
+  started(token: number): void {
+    const { value, revision = 0 } = this.#current ?? {}
+    if (value !== undefined && revision < token)
+      this.#broken(`it started with token ${token}, despite the value ${value} from revision ${revision}`)
+  }
+
+  finished(token: number, rememberMs: number, isOld = false): void {
+    this.#finished.set(`${token}`, { rememberMs, isOld, at: this.#world.events.now })
+  }
+
+  changed(change: LedgerChange): void {
+    if (change.key !== this.recordKey) return this.lock.changed(change)
+    const { before, now } = change
+    this.#current = now
+    if (now.value === FOREIGN_VALUE) this.hadForeignValue = true
+    else if (now.value === undefined) this.#forgotten(before!.value!, now.revision)
+    else this.#recorded(now.value, before?.value)
+  }
+
+  #recorded(token: string, replaced: string | undefined): void {
+    const run = this.#finished.get(token)
+    if (run === undefined)
+      return this.#broken(`it is recorded with token ${token}, whose task did not finish`)
+    if (replaced !== undefined && !run.isOld) this.#broken(`its record overwrote the value ${replaced}`)
+    const ttlMs = this.#world.ledger.leased.ttlOf(this.recordKey)
+    if (ttlMs < run.rememberMs || (ttlMs === Infinity && run.rememberMs < Infinity))
+      this.#broken(`it is remembered for ${ttlMs} ms instead of ${run.rememberMs}`)
+    this.#doneUntil = Infinity
+    this.#world.countTurn(`jobs recorded${run.isOld ? ' by 0.3.0' : ttlMs === Infinity ? ' forever' : ''}`)
+  }
+
+  #forgotten(value: string, revision: number): void {
+    const { events, plan } = this.#world
+    const { at = 0, rememberMs = Infinity } = this.#finished.get(value) ?? {}
+    if (events.now < at + rememberMs / (1 + plan.clockDrift))
+      this.#broken(`the value ${value} was deleted too early`)
+    this.#doneUntil = revision - 1
+    this.#world.countTurn('records expired')
+  }
+
+  #broken(what: string): void {
+    this.#world.broken('jobs', `${this.id}: ${what}`)
+  }
+}
