@@ -19,7 +19,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   lock: ['deploy -- ./deploy.sh', 'nightly --wait 0s -- ./report.sh', 'builds --permits 4 -- make', 'ls'],
   once: [
     'migrations/42 --remember forever -- ./migrate.sh',
-    'report/2027-01-31 --remember 30d --lock report -- ./report.sh',
+    'report/2027-01-31 --remember 30d --lock locks/report -- ./report.sh',
     'cleanup --remember 50m -- ./cleanup.sh',
   ],
   job: ['ls nightly/', 'forget nightly/2027-01-31'],

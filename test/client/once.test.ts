@@ -67,6 +67,21 @@ describe('runOnce', () => {
     assert.deepEqual([job!.state, job!.attempt?.attempts, job!.lease === undefined], ['done', 1, false])
   })
 
+  it('renews the details while the task runs', async () => {
+    let renewals = 0
+    const onEnd = ({ name }: { name: string }) => (renewals += Number(name === 'renewLeases'))
+    await using counting = new BalsaClient({ endpoints: [node.clientAddress], hooks: { onEnd } })
+    const task = () => until('two renewals', () => renewals >= 2)
+    assert.equal((await counting.runOnce('renewed', task, { rememberMs: 1500, ttlMs: 600_000 })).ran, true)
+  })
+
+  it('notes a failure without its message if there is no room for that', async () => {
+    const task = async () => (await setQuota('terse', { maxBytes: 1 }), Promise.reject(new Error('failed')))
+    await assert.rejects(client.runOnce('terse', task), /failed/)
+    const [job] = await jobs('terse')
+    assert.deepEqual([job!.state, job!.attempt!.lastFailure], ['failed', undefined])
+  })
+
   it('records a task that has lost its lock only if the task says that it finished', async () => {
     const lost = { name: 'LockLostError', ran: true, message: /was deleted/ }
     await assert.rejects(client.runOnce('lost', lose), lost)

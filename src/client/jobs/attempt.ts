@@ -1,5 +1,5 @@
 import { inspect } from 'node:util'
-import { timeOfDay } from '../../clock.ts'
+import { timeOfDay, type Timer } from '../../clock.ts'
 import { BalsaError, isRateLimited, ResourceExhaustedError } from '../../errors.ts'
 import { detailsIn, detailsKey, type JobDetails, lastFailureOf, recordKey } from '../../wire/job-record.ts'
 import type { CallOptions } from '../arguments.ts'
@@ -18,6 +18,8 @@ const MAX_MESSAGE_LENGTH = 200
 
 /** The next caller waits while a failure is reported, for at most this many milliseconds. */
 const REPORT_TIMEOUT_MS = 2000
+
+const MIN_RENEWAL_INTERVAL_MS = 500
 
 export interface AttemptDeps {
   readonly client: JobClient
@@ -124,17 +126,41 @@ export class Attempt {
     }
   }
 
+  /** Keeps the details from expiring under a task that runs for longer than `rememberMs`. */
+  keepDetails(): Timer {
+    const { requests, runtime, timeoutMs } = this.#deps
+    const lease = this.#stored?.lease
+    if (lease === undefined) return { cancel() {} }
+    const intervalMs = Math.max(this.#rememberMs / 3, MIN_RENEWAL_INTERVAL_MS)
+    const ignore = (): void => {}
+    const renew = (): void => {
+      if (!this.#locks[0]!.hasLease) return
+      requests.queryLeases({ leases: [BigInt(lease)], renew: true, keys: false }, timeoutMs, ignore, ignore)
+      timer = runtime.clock.after(intervalMs, renew)
+    }
+    let timer = runtime.clock.after(intervalMs, renew)
+    return { cancel: () => timer.cancel() }
+  }
+
   /** Notes in the details why the attempt did not finish the job. Never rejects: the caller needs the original error. */
   async reportFailure(error: unknown): Promise<void> {
     const { client, reporter } = this.#deps
     const details = this.#finalDetails('failed')
     if (details === undefined) return
+    const write = (value: JobDetails): Promise<unknown> =>
+      client.transaction(
+        { if: this.#whileOwnDetails(), then: [this.#putExpiring(value)] },
+        { timeoutMs: REPORT_TIMEOUT_MS },
+      )
     try {
       const text = error instanceof Error ? error.message : inspect(error)
       const { host, startedAtMs } = details
       const lastFailure = { message: text.slice(0, MAX_MESSAGE_LENGTH), host, startedAtMs }
-      const then = [this.#putExpiring({ ...details, lastFailure })]
-      await client.transaction({ if: this.#whileOwnDetails(), then }, { timeoutMs: REPORT_TIMEOUT_MS })
+      await write({ ...details, lastFailure }).catch((refusal: BalsaError) => {
+        if (refusal.reason !== 'QUOTA_EXCEEDED') throw refusal
+        // This is shorter than what it replaces. Left as running, the attempt would be listed as having died.
+        return write({ ...details, durationMs: undefined, lastFailure: undefined })
+      })
     } catch (err) {
       reporter.log('warn', { job: this.#id, err }, 'could not note the failure of a job')
     }
@@ -234,7 +260,7 @@ export class Attempt {
     return { put: detailsKey(this.#id), value: { json: details }, ttlMs }
   }
 
-  /** Holds unless another attempt has started. The details have expired if the task ran for longer than `rememberMs`. */
+  /** Holds unless another attempt has started, even if the details have expired. */
   #whileOwnDetails(): If[] {
     return [{ key: detailsKey(this.#id), modRevision: this.#stored!.modRevision + 1, is: '<' }]
   }

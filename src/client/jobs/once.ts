@@ -150,12 +150,15 @@ async function runClaimed<Result>(
       throw failure
     })
   let result: Awaited<Result>
+  const renewals = attempt.keepDetails()
   try {
     result = await task(lock)
     if (!lock.hasFinished) throw unfinishedError(job, locks, result)
   } catch (error) {
     await (lock.isMarkedFinished ? record(undefined) : attempt.reportFailure(error))
     throw error
+  } finally {
+    renewals.cancel()
   }
   const loss = await record(result)
   if (loss !== undefined)
