@@ -299,7 +299,7 @@ export class LockedError extends BalsaError {
 
 /** The task of `lock` or `runOnce` returned, but perhaps not under the lock. `cause` says why. */
 export class LockLostError extends AbortedError {
-  readonly ran?: true = true
+  readonly ran?: boolean = true
   /** The task's result. Not enumerable, so that it stays out of logs. */
   declare readonly result?: unknown
 
