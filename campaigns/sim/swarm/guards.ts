@@ -14,7 +14,7 @@ interface Guard {
 const GUARDS: readonly Guard[] = [
   // It names another member's impairment, such as a low disk, which only that member has to report.
   { name: 'membership change', pattern: /would endanger the cluster/, conditions: [] },
-  { name: 'low disk', pattern: /low on disk space/, conditions: ['disk low', 'no writes'] },
+  { name: 'low disk', pattern: /(?<!is )low on disk space/, conditions: ['disk low', 'no writes'] },
   { name: 'full memory', pattern: /low on memory.*Writes are refused/, conditions: ['memory low'] },
   { name: 'low memory', pattern: /low on memory/, conditions: ['memory low'] },
   { name: 'no data to serve', pattern: /use another node/, conditions: ['connected'] },
