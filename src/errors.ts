@@ -324,9 +324,10 @@ export class JobNotRecordedError extends BalsaError {
   /** The task's result. Not enumerable, so that it stays out of logs. */
   declare readonly result: unknown
 
-  constructor(message: string, cause: BalsaError, result: unknown) {
-    super(`${message}: ${cause.message}`, { cause, reason: cause.reason, outcomeUnknown: true })
-    this.code = cause.code
+  constructor(message: string, options: { readonly cause?: BalsaError; readonly result?: unknown } = {}) {
+    const { cause, result } = options
+    super(message, { cause, reason: cause?.reason, outcomeUnknown: true })
+    this.code = cause?.code ?? 'OUTCOME_UNKNOWN'
     Object.defineProperty(this, 'result', { value: result })
   }
 }

@@ -23,8 +23,8 @@ export const JOBS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/client/jobs/once.ts',
-        find: 'new JobNotRecordedError(message, error, result)',
-        replace: 'new JobNotRecordedError(message, error, result).cause',
+        find: 'new JobNotRecordedError(message, { cause: error, result })',
+        replace: 'new JobNotRecordedError(message, { cause: error, result }).cause',
       },
     ],
     caughtBy: swarm('jobs'),

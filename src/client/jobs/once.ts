@@ -144,8 +144,8 @@ async function runClaimed<Result>(
   const record = (result: unknown): Promise<BalsaError | undefined> =>
     attempt.record().catch(async (error: unknown) => {
       if (!(error instanceof BalsaError)) throw error
-      const message = `${job} ran, but could not be recorded, so it may run again`
-      const failure = new JobNotRecordedError(message, error, result)
+      const message = `${job} ran, but could not be recorded, so it may run again: ${error.message}`
+      const failure = new JobNotRecordedError(message, { cause: error, result })
       await attempt.reportFailure(failure)
       throw failure
     })
