@@ -9,6 +9,12 @@ import type * as Library from '../../src/index.ts'
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 const DIST = join(ROOT, 'dist')
 
+const ERROR_PARENTS: Record<string, string[]> = {
+  LockLostError: ['AbortedError'],
+  TaskStoppedError: ['AbortedError', 'LockLostError'],
+  OutOfBoundsError: ['InvalidArgumentError'],
+}
+
 describe('the build', () => {
   it('imports no TypeScript files', () => {
     const files = readdirSync(DIST, { recursive: true, encoding: 'utf8' }).filter((file) =>
@@ -62,7 +68,7 @@ describe('the build', () => {
         const found = Object.keys(other).filter(
           (each) => each.endsWith('Error') && error instanceof b[each as 'TimeoutError'],
         )
-        const parents = name === 'LockLostError' ? ['BalsaError', 'AbortedError'] : ['BalsaError']
+        const parents = ['BalsaError', ...(ERROR_PARENTS[name] ?? [])]
         assert.deepEqual(found.sort(), [...parents, name].sort())
       }
     }
