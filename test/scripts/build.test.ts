@@ -64,7 +64,7 @@ describe('the build', () => {
       [other, one],
     ] as const) {
       for (const [name] of kinds) {
-        const error = new a[name as 'TimeoutError']('')
+        const error = new a[name as 'TimeoutError']('', {})
         const found = Object.keys(other).filter(
           (each) => each.endsWith('Error') && error instanceof b[each as 'TimeoutError'],
         )
