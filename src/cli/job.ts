@@ -134,7 +134,7 @@ export class Job {
       // As in shells, a signal is reported as 128 plus its number.
       return { exitCode: code ?? 128 + constants.signals[signal!], signal: this.#lastSignal }
     } finally {
-      clearTimeout(this.#suspendTimer)
+      this.#cancelSuspension()
       for (const [name, listener] of listeners) this.#context.signals.off(name, listener)
     }
   }
@@ -144,14 +144,22 @@ export class Job {
     for (const name of TERMINATION_SIGNALS) listeners.set(name, () => this.#onTermination(name))
     if (process.platform === 'win32') return listeners
     for (const name of FORWARDED_SIGNALS) listeners.set(name, () => this.#forward(name))
+    // Nested wrappers all get Ctrl-Z. The outermost goes first, so that it does not catch another one halfway.
+    const depth = process.env[MARKER_VARIABLE]?.split(' ').length ?? 0
+    const delayMs = (1 + depth) * SUSPEND_DELAY_MS
     for (const name of SUSPEND_SIGNALS) {
       const listener = (): void => {
         clearTimeout(this.#suspendTimer)
-        this.#suspendTimer = setTimeout(() => this.#suspend(name, listener), SUSPEND_DELAY_MS)
+        this.#suspendTimer = setTimeout(() => void this.#suspend(name, listener), delayMs)
       }
       listeners.set(name, listener)
     }
-    return listeners.set('SIGCONT', () => clearTimeout(this.#suspendTimer))
+    return listeners.set('SIGCONT', () => this.#cancelSuspension())
+  }
+
+  #cancelSuspension(): void {
+    clearTimeout(this.#suspendTimer)
+    this.#suspendTimer = undefined
   }
 
   #onTermination(name: NodeJS.Signals): void {
@@ -169,12 +177,17 @@ export class Job {
   }
 
   /** A suspended process cannot renew its lock, so the command must not run in the meantime. */
-  #suspend(name: NodeJS.Signals, listener: () => void): void {
+  async #suspend(name: NodeJS.Signals, listener: () => void): Promise<void> {
     const suspended = this.#suspendAll()
-    this.#context.signals.off(name, listener)
-    // Returns once this process is resumed.
-    process.kill(process.pid, name)
-    this.#context.signals.on(name, listener)
+    // An enclosing wrapper may have suspended and resumed this process. Timers run before its SIGCONT is delivered.
+    await nextTurn()
+    if (this.#suspendTimer !== undefined) {
+      this.#cancelSuspension()
+      this.#context.signals.off(name, listener)
+      // Returns once this process is resumed.
+      process.kill(process.pid, name)
+      this.#context.signals.on(name, listener)
+    }
     // Overdue timers run first, and kill the command if its lock has expired.
     setTimeout(() => resume(suspended), 1)
   }

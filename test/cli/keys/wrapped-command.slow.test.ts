@@ -6,6 +6,7 @@ import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { constants } from 'node:os'
 import { after, before, describe, it } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { CLI } from '../../support/cluster.ts'
 import { type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
@@ -211,6 +212,19 @@ describe('a wrapped command', { skip }, () => {
     // Either its timer or its watch notices first.
     assert.match(errors, /lost the lock.*(was paused|has expired)/)
     assert.equal(code, 3)
+  })
+
+  it('stays resumed if an enclosing wrapper suspended it first', async () => {
+    using run = start(`BALSA_COMMAND_ID='a b c' exec ${lineOf('lock', './listener')}`)
+    await run.ready()
+    process.kill(run.pid, 'SIGTSTP')
+    await sleep(50)
+    process.kill(run.pid, 'SIGSTOP')
+    // Its own suspension becomes overdue.
+    await sleep(500)
+    process.kill(run.pid, 'SIGCONT')
+    process.kill(run.pid, 'SIGUSR1')
+    await run.printed(/got 10\n/)
   })
 
   it('is not recorded after a signal to its whole process group', async () => {
