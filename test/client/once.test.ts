@@ -50,6 +50,15 @@ describe('runOnce', () => {
     )
   })
 
+  it('notes the code of a failure that has no message', async () => {
+    const refused = Object.assign(new AggregateError([]), { code: 'ECONNREFUSED' })
+    await assert.rejects(
+      client.runOnce('refused', () => Promise.reject(refused)),
+      refused,
+    )
+    assert.equal((await jobs('refused'))[0]?.attempt?.lastFailure?.message, 'ECONNREFUSED')
+  })
+
   it('forgets everything after the given time, or never', async () => {
     await client.runOnce('brief', () => {}, { rememberMs: 1 })
     await client.runOnce('forever', () => {}, { rememberMs: Infinity })

@@ -153,7 +153,7 @@ export class Attempt {
         { timeoutMs: REPORT_TIMEOUT_MS },
       )
     try {
-      const text = error instanceof Error ? error.message : inspect(error)
+      const text = failureText(error)
       const { host, startedAtMs } = details
       const lastFailure = { message: text.slice(0, MAX_MESSAGE_LENGTH), host, startedAtMs }
       await write({ ...details, lastFailure }).catch((refusal: BalsaError) => {
@@ -269,6 +269,13 @@ export class Attempt {
     const durationMs = Math.round(this.#deps.runtime.clock.now() - this.#startedAt)
     return this.#stored && { ...detailsIn(this.#stored.value)!, state, durationMs }
   }
+}
+
+function failureText(error: unknown): string {
+  if (!(error instanceof Error)) return inspect(error)
+  // Node's error for a refused connection has no message if the host has several addresses.
+  const { message, code, name } = error as NodeJS.ErrnoException
+  return `${message || (code ?? name)}`
 }
 
 function whileHeld({ key, token, leaseId }: Lock): If[] {
