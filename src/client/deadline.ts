@@ -1,10 +1,12 @@
 import type { Clock } from '../clock.ts'
 import { BalsaError, TimeoutError } from '../errors.ts'
+import { anyOf } from './abort-signals.ts'
 import { type CallOptions, checkTimeout, signalOf } from './arguments.ts'
 
 /**
  * Applies `timeoutMs` to a call that consists of several requests and waits. `run` receives a signal that is aborted
- * when the timeout expires or the caller's signal is aborted. Without `timeoutMs`, there is no deadline.
+ * when the timeout expires or the caller's signal is aborted, and must not use it after returning. Without `timeoutMs`,
+ * there is no deadline.
  *
  * @param label names the call in the TimeoutError
  */
@@ -26,11 +28,6 @@ export async function withDeadline<Result>(
     throw new TimeoutError(`${label}: timed out after ${timeoutMs} ms`, { cause: error })
   } finally {
     timer.cancel()
+    expiry.abort()
   }
-}
-
-/** A signal that is aborted as soon as one of the given ones is. */
-export function anyOf(...signals: readonly (AbortSignal | undefined)[]): AbortSignal {
-  const given = signals.filter((signal) => signal !== undefined)
-  return given.length === 1 ? given[0]! : AbortSignal.any(given)
 }

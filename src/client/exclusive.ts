@@ -1,6 +1,6 @@
 import { AbortedError, BalsaError, LockLostError, TaskStoppedError } from '../errors.ts'
 import { checkFunction, type Value } from './arguments.ts'
-import { anyOf } from './deadline.ts'
+import { anyOf } from './abort-signals.ts'
 import type { Leadership, Lock, Turn } from './locks.ts'
 import { keyGoneError, type QueueClient } from './queue.ts'
 import { abortedBy, retryRead } from './retry.ts'

@@ -20,7 +20,8 @@ import {
   checkKeyPart,
   checkSignal,
 } from './arguments.ts'
-import { anyOf, withDeadline } from './deadline.ts'
+import { anyOf } from './abort-signals.ts'
+import { withDeadline } from './deadline.ts'
 import type { Reporter } from './monitoring/reporter.ts'
 import { abortedBy, Backoff, isOutage, retryRead } from './retry.ts'
 import { pause, type Runtime } from './runtime.ts'
@@ -193,7 +194,8 @@ export async function reachFront(
   const { ttlMs = DEFAULT_TTL_MS, permits = 1, waitMs, timeoutMs, stopSignal } = options
   const { kind, reporter, runtime } = deps
   const { clock } = runtime
-  const signal = anyOf(options.signal, stopSignal)
+  const ended = new AbortController()
+  const signal = anyOf(options.signal, stopSignal, ended.signal)
   const waitLimit = new AbortController()
   const giveUp = (): void => waitLimit.abort(lockedError(kind, name, 'another client'))
   const waitedMs = since === undefined ? 0 : clock.now() - since
@@ -232,6 +234,7 @@ export async function reachFront(
     }
   } finally {
     timer?.cancel()
+    ended.abort()
   }
 }
 

@@ -1,6 +1,7 @@
 import { type Clock, waitAtMost } from '../clock.ts'
 import { AbortedError, TimeoutError } from '../errors.ts'
 import { keyString } from '../wire/transaction.ts'
+import { listenForAbort } from './abort-signals.ts'
 
 /** Without a limit, a line in which every other write becomes unneeded would take quadratic time. */
 const MAX_RECHECKS = 3
@@ -68,19 +69,17 @@ export class Place {
 
   /** Resolves when the turn has come, or earlier if the call should check whether it still has to write. */
   async wait(remainingMs: () => number, signal: AbortSignal | undefined): Promise<void> {
-    // A signal of its own, because hundreds of listeners on the caller's would cause a warning.
-    const stop = signal && AbortSignal.any([signal])
     const rechecksLeft = this.#rechecksLeft
     const wake = (): void => this.#wake?.()
     const recheck = (): void => {
       this.#rechecksLeft = rechecksLeft - 1
       wake()
     }
-    stop?.addEventListener('abort', wake)
+    const unsubscribe = signal && listenForAbort(signal, wake)
     if (rechecksLeft > 0) for (const line of this.#lines) line.rechecks.add(recheck)
     try {
       while (!this.#hasTurn && this.#rechecksLeft === rechecksLeft) {
-        if (stop?.aborted) throw new AbortedError('the call was aborted', { cause: stop.reason })
+        if (signal?.aborted) throw new AbortedError('the call was aborted', { cause: signal.reason })
         if (remainingMs() <= 1)
           throw new TimeoutError('timed out behind earlier updates of the key; nothing was written')
         const timer = this.#clock.after(remainingMs(), wake)
@@ -88,7 +87,7 @@ export class Place {
         timer.cancel()
       }
     } finally {
-      stop?.removeEventListener('abort', wake)
+      unsubscribe?.()
       for (const line of this.#lines) line.rechecks.delete(recheck)
     }
   }

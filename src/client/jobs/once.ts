@@ -1,6 +1,7 @@
 import { BalsaError, InvalidArgumentError, JobNotRecordedError } from '../../errors.ts'
 import { checkCount, checkFunction, checkOptions, MAX_TIMEOUT_MS } from '../arguments.ts'
-import { anyOf, withDeadline } from '../deadline.ts'
+import { anyOf } from '../abort-signals.ts'
+import { withDeadline } from '../deadline.ts'
 import { lostError, type RunningTasks, unfinishedError } from '../exclusive.ts'
 import { Lock } from '../locks.ts'
 import { checkQueueOptions, DEFAULT_TTL_MS, type LockOptions, type QueueDeps, reachFront } from '../queue.ts'
@@ -89,7 +90,13 @@ function checkOnceOptions(id: string, given: OnceOptions | undefined): OnceOptio
 async function claimJob(deps: OnceDeps, id: string, options: OnceOptions): Promise<Claim | undefined> {
   const { client, queue } = deps
   const { rememberMs = DEFAULT_REMEMBER_MS, ttlMs = DEFAULT_TTL_MS, signal, stopSignal, timeoutMs } = options
-  if (await isDone(client, id, { signal: anyOf(signal, stopSignal), timeoutMs })) return undefined
+  const checked = new AbortController()
+  try {
+    const call = { signal: anyOf(signal, stopSignal, checked.signal), timeoutMs }
+    if (await isDone(client, id, call)) return undefined
+  } finally {
+    checked.abort()
+  }
   const since = queue.runtime.clock.now()
   const acquire = async (name: string, value: string, outer?: Lock): Promise<Lock> =>
     new Lock(
