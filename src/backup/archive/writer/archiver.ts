@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { waitAtMost, type Clock, timeOfDay, nextTurn } from '../../../clock.ts'
+import { waitAtMost, type Clock, timeOfDay, sleep } from '../../../clock.ts'
 import { DamagedDataError, UnavailableError } from '../../../errors.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import type { Cipher } from '../../encryption.ts'
@@ -306,7 +306,8 @@ export class Archiver {
   async #read(feed: Feed, upTo: number): Promise<RevisionRecord[] | undefined> {
     const { clock, replica } = this.#deps
     this.#resumedAt = await replica.scheduler.pause(this.#resumedAt)
-    while (!isReadable(replica.machine, upTo) && !this.#signal.aborted) await nextTurn(clock)
+    // The entry may be waiting for the disk, so checking in every turn would keep a core busy.
+    while (!isReadable(replica.machine, upTo) && !this.#signal.aborted) await sleep(clock, 1)
     // Nothing that happens after a change of keys may be written with the old ones.
     this.#signal.throwIfAborted()
     this.steps++
