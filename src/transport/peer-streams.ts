@@ -18,6 +18,7 @@ import {
   isNonMember,
   type ExpectedPeer,
   type LocalIdentity,
+  READ_INDEX_FEATURE,
 } from './hello.ts'
 
 /** Messages are batched into one frame up to about this many bytes. */
@@ -99,12 +100,15 @@ export class PeerStreams {
       const later: Message[] = []
       let size = 0
       for (const message of rest) {
+        // The node may have been rolled back to an older release since it sent the request.
+        if (message.type === 'readIndexReply' && !this.#open.get(message.to)?.supports(READ_INDEX_FEATURE))
+          continue
         if (message.to === to) size += sizeHint(message)
         if (message.to === to && (size <= TARGET_FRAME_BYTES || frame.length === 0)) frame.push(message)
         else later.push(message)
       }
       const stream = this.#open.get(to)
-      if (stream !== undefined) this.#write(to, stream, frame)
+      if (stream !== undefined && frame.length > 0) this.#write(to, stream, frame)
       rest = later
     }
   }
@@ -301,6 +305,10 @@ export class PeerStream implements IncomingListener {
       this.fail(`${name} did not complete the handshake within ${handshakeMs} ms`),
     )
     if (isDialer) this.#stream.send(encodeHello(helloTo(self, expected.id, handler.greeting())))
+  }
+
+  supports(feature: string): boolean {
+    return this.#peer?.features.includes(feature) === true
   }
 
   /** The address that this node dialed; undefined if the peer dialed. */
