@@ -297,6 +297,10 @@ export class WatchedTransport implements Transport {
     this.#transport.send(messages)
   }
 
+  reconnect(id: NodeId): void {
+    this.#transport.reconnect(id)
+  }
+
   setPeers(peers: ReadonlyMap<NodeId, string>): void {
     this.#transport.setPeers(peers)
   }

@@ -143,6 +143,11 @@ export class PeerStreams {
     this.#reported.delete(id)
   }
 
+  /** Aborts the stream to a peer. The side that dials opens the next one. */
+  reconnect(id: NodeId): void {
+    this.#open.get(id)?.fail('reconnecting to learn the current members')
+  }
+
   // ---- events from a stream ----
 
   /** The peer's Hello was valid. Resolves to a refusal, or to undefined to admit the peer. */

@@ -212,6 +212,10 @@ export class StreamTransport implements Transport {
     this.#peers?.send(messages)
   }
 
+  reconnect(id: NodeId): void {
+    this.#peers?.reconnect(id)
+  }
+
   sendSnapshot(to: NodeId, source: SnapshotSource): SnapshotTransfer {
     return this.#snapshots!.send(to, source)
   }

@@ -101,6 +101,8 @@ export interface Transport {
    * those to removed ones.
    */
   setPeers(peers: ReadonlyMap<NodeId, string>): void
+  /** Replaces the stream to a peer, if there is one, so that both sides send a new Hello. */
+  reconnect(id: NodeId): void
   /**
    * Sends a snapshot to a peer on a separate connection. Call this only between `start` and `close`; closing aborts
    * the transfer.

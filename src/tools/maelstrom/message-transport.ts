@@ -59,6 +59,8 @@ export class MessageTransport implements Transport {
   /** Membership never changes here. */
   setPeers(): void {}
 
+  reconnect(): void {}
+
   /** Never called: the log is never trimmed here, so no node needs a snapshot. */
   sendSnapshot(): SnapshotTransfer {
     return { done: Promise.resolve(false), cancel() {} }

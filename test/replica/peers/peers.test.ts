@@ -401,3 +401,33 @@ describe('a node that restarts', () => {
     assert.deepEqual(fixture.followed, ['n2', 'n3'])
   })
 })
+
+describe('a node that is dialed by an unknown node with a newer membership', () => {
+  const members = { index: 9, addresses: [{ id: 'n4', peerAddress: 'n4:1' }] }
+
+  async function dial(fixture: Fixture): Promise<boolean> {
+    fixture.peers.screen({ ...n2(8, []), id: 'n4', members })
+    await fixture.clock.advance(ELECTION_MS)
+    return fixture.reconnected.splice(0).includes('n2')
+  }
+
+  it('reconnects to the members until one of them confirms it', async () => {
+    const fixture = new Fixture()
+    await fixture.restart()
+    assert.deepEqual(
+      [await dial(fixture), await dial(fixture), fixture.followed.includes('n4')],
+      [true, true, false],
+    )
+    fixture.peers.learnMembers(members)
+    assert.deepEqual([await dial(fixture), fixture.followed.includes('n4')], [false, true])
+  })
+
+  it('does that only once while it has a leader, and never as the leader', async () => {
+    for (const leader of ['n1', 'n2']) {
+      const fixture = new Fixture()
+      await fixture.restart()
+      fixture.peers.leaderChanged(leader)
+      assert.deepEqual([await dial(fixture), await dial(fixture)], [leader === 'n2', false])
+    }
+  })
+})

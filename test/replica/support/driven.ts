@@ -247,6 +247,7 @@ export class DriverFixture {
           start: async () => {},
           send: (messages) => void this.#sent.push(...messages),
           setPeers: () => {},
+          reconnect: () => {},
           probe: async () => undefined,
           sendSnapshot: () => ({ done: Promise.resolve(false), cancel: () => {} }),
           close: async () => {},

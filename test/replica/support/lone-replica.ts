@@ -21,6 +21,7 @@ export async function startLoneReplica(
       start: async (given) => void (handler = given),
       send: () => {},
       setPeers: () => {},
+      reconnect: () => {},
       probe: async () => undefined,
       sendSnapshot: () => ({ done: Promise.resolve(false), cancel: () => {} }),
       close: async () => {},

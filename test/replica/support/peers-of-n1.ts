@@ -35,6 +35,7 @@ export class Fixture {
   readonly clock = new ManualClock()
   readonly disk = new MemoryDisk()
   readonly incarnations = new Map<string, number>()
+  readonly reconnected: string[] = []
   readonly failures: unknown[] = []
   readonly logged: string[] = []
   isNew = false
@@ -69,6 +70,7 @@ export class Fixture {
       diskBytes: () => 0,
       transport: {
         setPeers: (peers) => void (this.followed = [...peers.keys()]),
+        reconnect: (id) => void this.reconnected.push(id),
         probe: async (address) => this.foreignNodes.get(address),
       },
       state: { machine: this.machine as StateMachine },
