@@ -53,8 +53,9 @@ import { Callers } from '../../src/requests/callers.ts'
 import { RequestObserver } from '../../src/telemetry/observer.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 import { TIGHT_WATCH_BYTES, TightBudget } from './tight-budget.ts'
-import type { Caller } from '../../src/rpc/message-stream.ts'
+import { type Caller, type IncomingStream } from '../../src/rpc/message-stream.ts'
 import type { NodeCondition } from '../../src/replica/health/conditions.ts'
+import { status } from '../../src/rpc/status.ts'
 
 export { SILENT }
 
@@ -146,6 +147,7 @@ export class SimulatedNode {
   #supportedLevel: number
   /** True while it runs the newest release, but with --max-feature-level at the level of its old one. */
   #isHeld = false
+  #wasRolledBack = false
 
   constructor(
     world: NodeHost,
@@ -253,6 +255,7 @@ export class SimulatedNode {
       if (!this.#isHeld) return
       this.#world.trace.note(this.id, () => 'is rolled back')
       this.#world.countRequest?.('upgrades rolled back')
+      this.#wasRolledBack = true
       this.#restart(false)
     }
   }
@@ -414,7 +417,7 @@ export class SimulatedNode {
     if (!this.onOlderCopy) this.#world.observer?.started(this.id, replica, loaded)
     const { network } = this.#world
     const [forClients, forPeers] = [clientPortOf(node), peerPortOf(node, loaded)]
-    if (this.#runsOldRelease) forPeers.set(forwardMethod.path, () => this.#reportUnsupported('Raft.Forward'))
+    if (this.#runsOldRelease) forPeers.set(forwardMethod.path, (stream) => this.#refuseForward(stream))
     const exchange = forClients.get(exchangeMethod.path)!
     forClients.set(exchangeMethod.path, (client) => {
       const send = client.send.bind(client)
@@ -546,6 +549,12 @@ export class SimulatedNode {
         }
       },
     }
+  }
+
+  /** A follower cannot know of a rollback until its own stream to this node has ended. */
+  #refuseForward(stream: IncomingStream): void {
+    if (!this.#wasRolledBack) this.#reportUnsupported('Raft.Forward')
+    stream.fail({ code: status.UNIMPLEMENTED, details: 'unknown method', diagnosis: 'METHOD_UNKNOWN' })
   }
 
   #reportUnsupported(what: string): void {
