@@ -30,12 +30,16 @@ export const EXPIRED_TOKEN = failedLogin(
   ' expired',
   refusal('UNAUTHENTICATED', 'the token has expired: request a new one', 'TOKEN_INVALID'),
 )
+export const REVOKED_TOKEN = failedLogin(
+  ' revoked',
+  refusal('UNAUTHENTICATED', 'the token was revoked: request a new one', 'TOKEN_INVALID'),
+)
 export const THROTTLED_LOGIN = failedLogin(
   ' ',
   refusal('RESOURCE_EXHAUSTED', 'too many password checks in progress: try again later'),
 )
 
-const FAILED_LOGINS = [INVALID_LOGIN, INVALID_TOKEN, EXPIRED_TOKEN, THROTTLED_LOGIN]
+const FAILED_LOGINS = [INVALID_LOGIN, INVALID_TOKEN, EXPIRED_TOKEN, REVOKED_TOKEN, THROTTLED_LOGIN]
 
 /** In a log entry, these precede the message of a refusal that has no constant above. */
 const REFUSED = ' !'
