@@ -7,6 +7,7 @@ import { promiseOf } from './promise.ts'
 import type { FollowedCluster } from './dispatch/followed-cluster.ts'
 import type { Requests } from './requests.ts'
 import { isOutage } from './retry.ts'
+import type { TokenRenewal } from './token-renewal.ts'
 
 /** Options for granting a lease. */
 export interface LeaseTerms {
@@ -93,12 +94,14 @@ export class LeaseHolder {
   /** For renewals and revocations. */
   readonly #upkeep: Requests
   readonly #clock: Clock
+  readonly #tokens: TokenRenewal | undefined
   readonly #held = new Set<HeldLease>()
   #timer: Timer | undefined
   #timerAt = Infinity
   #closed = false
 
-  constructor(cluster: FollowedCluster, requests: Requests, clock: Clock) {
+  constructor(cluster: FollowedCluster, requests: Requests, clock: Clock, tokens?: TokenRenewal) {
+    this.#tokens = tokens
     this.#requests = requests
     this.#upkeep = requests.outlivingClose()
     this.#clock = clock
@@ -208,7 +211,7 @@ export class LeaseHolder {
     for (const held of this.#held) {
       const safeUntil = held.sentAt + held.ttlMs * SAFE_FRACTION
       if (safeUntil <= now) {
-        this.#abandon(held, renewalError(held, lateMs))
+        this.#abandon(held, renewalError(held, lateMs, this.#tokens?.outage))
       } else if (held.renewAt - held.ttlMs * BATCH_FRACTION <= now) {
         due.push(held)
         next = Math.min(next, safeUntil)
@@ -263,12 +266,16 @@ export class LeaseHolder {
 }
 
 /** The cause of a lease's loss, when no renewal has succeeded in time. */
-function renewalError({ id, ttlMs, refusal }: HeldLease, lateMs: number): BalsaError {
+function renewalError(
+  { id, ttlMs, refusal }: HeldLease,
+  lateMs: number,
+  tokenOutage: string | undefined,
+): BalsaError {
   if (refusal !== undefined) return refusal
   const wasPaused = lateMs > ttlMs * RENEW_FRACTION
   const cause = wasPaused
     ? 'this process was paused, or its event loop was blocked'
-    : 'the cluster was unreachable or had no leader'
+    : (tokenOutage ?? 'the cluster was unreachable or had no leader')
   return new TimeoutError(`lease ${id} could not be renewed in time: ${cause}`, {
     diagnosis: wasPaused ? 'PROCESS_PAUSED' : undefined,
   })

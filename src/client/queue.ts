@@ -27,7 +27,7 @@ import { abortedBy, Backoff, isOutage, retryRead } from './retry.ts'
 import { pause, type Runtime } from './runtime.ts'
 import type { CasResult, Entry } from './results.ts'
 import type { Lease } from './leases.ts'
-import type { Watch, WatchOptions } from './watch.ts'
+import { TOKEN_WAIT, type Watch, type WatchOptions } from './watch.ts'
 import type { Range, Scan, ScanOptions } from './scan.ts'
 
 /** The default TTL of a lock's lease, in milliseconds. */
@@ -283,7 +283,14 @@ async function waitInPlace(
       // The first in line decides, so that one mistaken caller does not fail those behind it.
       if (!isAgreed)
         assertPermits(name, permits, await retryRead(() => firstInQueue(client, name, { signal })), token)
-      await waitUntilGone(client, ahead, revision, waitSignal, ahead.length > 1 ? `${name}/` : undefined)
+      await waitUntilGone(
+        client,
+        ahead,
+        revision,
+        lease.ttlMs,
+        waitSignal,
+        ahead.length > 1 ? `${name}/` : undefined,
+      )
     }
   } catch (error) {
     const loss: unknown = lease.signal.reason
@@ -442,12 +449,14 @@ function isWaiterIn(name: string, { key, lease }: Entry): boolean {
  * Resolves when one of the waiters that existed at `revision` has left. Rejects with the signal's reason if it is
  * aborted first.
  *
+ * @param ttlMs of the caller's own lease. A refused token may be replaced for as long as that lasts
  * @param prefix their common prefix, if there are several
  */
 export async function waitUntilGone(
   client: QueueClient,
   waiters: readonly Waiter[],
   revision: number,
+  ttlMs: number,
   signal: AbortSignal,
   prefix?: string,
 ): Promise<void> {
@@ -455,7 +464,7 @@ export async function waitUntilGone(
   const leases = new Map(waiters.map(({ key, lease }) => [Buffer.from(key).toString(), lease]))
   for (let seenAt = revision; ;) {
     try {
-      const options = { fromRevision: seenAt + 1, timeoutMs: WATCH_TIMEOUT_MS, signal }
+      const options = { fromRevision: seenAt + 1, timeoutMs: WATCH_TIMEOUT_MS, signal, [TOKEN_WAIT]: ttlMs }
       // A key was deleted, or overwritten without its lease.
       for await (const { keyText, entry } of client.watch(prefix ? { prefix } : { key: keys[0]! }, options))
         if (leases.has(keyText) && entry?.lease !== leases.get(keyText)) return

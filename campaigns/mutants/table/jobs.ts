@@ -95,8 +95,8 @@ export const JOBS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/client/leases.ts',
-        find: 'renewalError(held, lateMs)',
-        replace: 'renewalError({ ...held, refusal: undefined }, lateMs)',
+        find: 'renewalError(held, lateMs,',
+        replace: 'renewalError({ ...held, refusal: undefined }, lateMs,',
       },
     ],
     caughtBy: swarm('jobs', 'access-control'),
