@@ -140,6 +140,7 @@ export const PATHS = {
     ...ETCD_API,
     'src/rpc/',
     'src/backup/archive/',
+    'src/outbound/',
     'src/telemetry/',
     'src/client/keyv.ts',
     'src/client/monitoring/',
@@ -203,6 +204,8 @@ export const PATHS = {
     'src/requests/issuers/',
     'src/client/credentials.ts',
     'src/client/token-renewal.ts',
+    'src/client/renewing-runtime.ts',
+    'src/outbound/',
   ],
   mutants: ['campaigns/mutants/', ...STORE, ...RECOVERY, 'src/client/', 'src/requests/', 'src/server/'],
 }

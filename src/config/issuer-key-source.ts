@@ -1,11 +1,8 @@
 import { readFile } from 'node:fs/promises'
-import type { IncomingMessage } from 'node:http'
-import https from 'node:https'
 import type { Clock } from '../clock.ts'
+import { type HttpOptions, sendRequest } from '../outbound/http-request.ts'
+import { proxyFor } from '../outbound/proxy.ts'
 import { isSecureUrl, type Issuer } from '../wire/issuers.ts'
-
-/** An import would also load Node's WebSocket client, which takes 6 MB. */
-const http = process.getBuiltinModule('node:http')
 
 const TIMEOUT_MS = 4000
 const MAX_DOCUMENT_BYTES = 1024 * 1024
@@ -19,31 +16,24 @@ export async function fetchKeySet(
   clock: Clock,
 ): Promise<string> {
   if (jwks !== '') return jwks
-  const timeout = new AbortController()
-  const timer = clock.after(TIMEOUT_MS, () => timeout.abort(new Error(`no response within ${TIMEOUT_MS} ms`)))
-  const options = { signal: timeout.signal, ...(ca !== '' && { ca }) }
-  try {
-    if (kubernetes) return await fromApiServer(timeout.signal)
-    if (jwksUrl !== '') return await get(jwksUrl, options)
-    const discovery = await get(`${url.replace(/\/$/, '')}/.well-known/openid-configuration`, options)
-    const { issuer, jwks_uri: address } = JSON.parse(discovery) as Record<string, unknown>
-    if (issuer !== url) throw new Error(`its discovery document is for ${JSON.stringify(issuer)}`)
-    // A remote issuer must not point a node at its own loopback addresses.
-    if (
-      typeof address !== 'string' ||
-      !isSecureUrl(address) ||
-      (url.startsWith('https:') && !address.startsWith('https:'))
-    )
-      throw new Error('its discovery document has no https:// address for the keys')
-    return await get(address, options)
-  } catch (error) {
-    throw timeout.signal.reason ?? error
-  } finally {
-    timer.cancel()
-  }
+  if (kubernetes) return fromApiServer(clock)
+  const download = (address: string) => getByAnyRoute(address, ca || undefined, clock)
+  if (jwksUrl !== '') return download(jwksUrl)
+  const discovery = await download(`${url.replace(/\/$/, '')}/.well-known/openid-configuration`)
+  const { issuer, jwks_uri: address } = JSON.parse(discovery) as Record<string, unknown>
+  if (issuer !== url) throw new Error(`its discovery document is for ${JSON.stringify(issuer)}`)
+  // A remote issuer must not point a node at its own loopback addresses.
+  if (
+    typeof address !== 'string' ||
+    !isSecureUrl(address) ||
+    (url.startsWith('https:') && !address.startsWith('https:'))
+  )
+    throw new Error('its discovery document has no https:// address for the keys')
+  return download(address)
 }
 
-async function fromApiServer(signal: AbortSignal): Promise<string> {
+/** The API server is inside the cluster, where no proxy reaches. The token rotates, so it is read for each fetch. */
+async function fromApiServer(clock: Clock): Promise<string> {
   const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port = '443' } = process.env
   if (!host)
     throw new Error('this node does not run in Kubernetes: give the issuer its keys or their address')
@@ -51,21 +41,47 @@ async function fromApiServer(signal: AbortSignal): Promise<string> {
     ['token', 'ca.crt'].map((name) => readFile(`${SERVICE_ACCOUNT}/${name}`, 'utf8')),
   )
   const url = `https://${host.includes(':') ? `[${host}]` : host}:${port}/openid/v1/jwks`
-  return get(url, { signal, ca, headers: { authorization: `Bearer ${token!.trim()}` } })
+  return get(url, { ca, proxy: undefined }, clock, { authorization: `Bearer ${token!.trim()}` })
 }
 
-async function get(url: string, options: https.RequestOptions): Promise<string> {
-  const response = await new Promise<IncomingMessage>((resolve, reject) =>
-    (url.startsWith('https:') ? https : http)
-      .get(url, { ...options, agent: false }, resolve)
-      .on('error', reject),
-  )
-  const chunks: Buffer[] = []
-  let bytes = 0
-  for await (const chunk of response as AsyncIterable<Buffer>) {
-    if ((bytes += chunk.length) > MAX_DOCUMENT_BYTES) throw new Error(`${url} returned more than 1 MiB`)
-    chunks.push(chunk)
+/**
+ * Tries the proxy, if there is one, and then a direct connection. The variables may have been set for S3 alone, with a
+ * proxy that does not reach an internal issuer.
+ */
+async function getByAnyRoute(url: string, ca: string | undefined, clock: Clock): Promise<string> {
+  let proxy: URL | undefined
+  let proxyProblem = ''
+  try {
+    proxy = proxyFor(new URL(url), process.env)
+    if (proxy !== undefined) return await get(url, { ca, proxy }, clock)
+  } catch (error) {
+    proxyProblem = `through the proxy${proxy ? ` ${proxy.origin}` : ''}: ${(error as Error).message}; directly: `
   }
-  if (response.statusCode !== 200) throw new Error(`${url} returned HTTP ${response.statusCode}`)
-  return Buffer.concat(chunks).toString()
+  return get(url, { ca, proxy: undefined }, clock).catch((cause: Error) => {
+    throw new Error(proxyProblem + cause.message, { cause })
+  })
+}
+
+async function get(
+  url: string,
+  route: Pick<HttpOptions, 'ca' | 'proxy'>,
+  clock: Clock,
+  headers: Record<string, string> = {},
+): Promise<string> {
+  const timeout = new AbortController()
+  const { signal } = timeout
+  const timer = clock.after(TIMEOUT_MS, () => timeout.abort(new Error(`no response within ${TIMEOUT_MS} ms`)))
+  try {
+    const { status, body } = await sendRequest(
+      new URL(url),
+      { method: 'GET', headers, body: [] },
+      { ...route, signal, idleTimeoutMs: TIMEOUT_MS, maxResponseBytes: MAX_DOCUMENT_BYTES, keepAlive: false },
+    )
+    if (status !== 200) throw new Error(`${url} returned HTTP ${status}`)
+    return body.toString()
+  } catch (error) {
+    throw signal.reason ?? error
+  } finally {
+    timer.cancel()
+  }
 }

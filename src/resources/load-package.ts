@@ -5,6 +5,7 @@ import type * as Aws from './packages/aws.ts'
 import type * as Grpc from './packages/grpc.ts'
 import type * as Jose from './packages/jose.ts'
 import type * as Prometheus from './packages/prometheus.ts'
+import type * as ProxyAgent from './packages/proxy.ts'
 
 /** The build bundles each file in `packages` with everything that it imports, so other code imports only its types. */
 interface Packages {
@@ -13,6 +14,7 @@ interface Packages {
   readonly grpc: typeof Grpc
   readonly jose: typeof Jose
   readonly prometheus: typeof Prometheus
+  readonly proxy: typeof ProxyAgent
 }
 
 type CommonJsModule = (module: { exports: unknown }, require: (id: string) => unknown) => void

@@ -9,7 +9,6 @@ export { buildQueryString, HttpResponse } from '@smithy/core/protocols'
 export { fromInstanceMetadata } from '@smithy/credential-provider-imds'
 export { AwsV4Signer } from 'aws4fetch'
 export { XMLParser } from 'fast-xml-parser'
-export { HttpsProxyAgent } from 'https-proxy-agent'
 
 // The SDK would warn that its future versions need a newer Node, which is irrelevant to an inlined copy.
 state.warningEmitted = true

@@ -9,7 +9,7 @@ import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { afterEach, beforeEach, describe, it, type TestContext } from 'node:test'
 import { inspect } from 'node:util'
-import { proxyFor } from '../../../src/backup/archive/stores/http-request.ts'
+import { proxyFor } from '../../../src/outbound/proxy.ts'
 import { S3Bucket, type S3Options } from '../../../src/backup/archive/stores/s3-bucket.ts'
 import { bucketUrl, s3Settings } from '../../../src/backup/archive/stores/s3-settings.ts'
 import { systemClock, type Clock } from '../../../src/clock.ts'
@@ -331,6 +331,29 @@ describe('S3 credentials', () => {
     )
     await refused(whoAmI(), 'PERMISSION_DENIED', /web identity \(AccessDenied\).*trust policy/)
   })
+})
+
+describe('a denial by S3', () => {
+  for (const code of ['AccessDenied', 'SignatureDoesNotMatch']) {
+    it(`with ${code} renews the credentials, at a limited rate`, async (t) => {
+      let valid = 'role-of-one'
+      const whoAmI = await connectTo(t, (request, _, response) => {
+        if (signerOf(request) === valid) return valid
+        response.statusCode = 403
+        return `<Error><Code>${code}</Code></Error>`
+      })
+      t.mock.method(clock, 'now', () => 0)
+      const issue = t.mock.fn(sts)
+      useWebIdentity(await serve(t, issue))
+      await whoAmI()
+      valid = 'role-of-two'
+      write('token', 'two')
+      assert.equal(await whoAmI(), 'web identity: role-of-two')
+      valid = 'none'
+      await assert.rejects(whoAmI(), { code: 'PERMISSION_DENIED' })
+      assert.equal(issue.mock.callCount(), 2)
+    })
+  }
 })
 
 describe('a proxy for S3', () => {

@@ -2,7 +2,8 @@ import { createHash, getFips } from 'node:crypto'
 import { setImmediate } from 'node:timers/promises'
 import { systemClock, type Clock, sleep } from '../../../clock.ts'
 import { UnavailableError } from '../../../errors.ts'
-import { sendRequest, type HttpResponse } from './http-request.ts'
+import type { HttpResponse } from '../../../outbound/http-request.ts'
+import { callService } from './s3-request.ts'
 import { CredentialCache, credentialSource } from './s3-credentials.ts'
 import { rejectsCredentials, responseError, safeToken, type S3Failure } from './s3-errors.ts'
 import { bucketUrl, s3Settings } from './s3-settings.ts'
@@ -117,11 +118,12 @@ export class S3Bucket {
         headers,
       })
       const signed = Object.fromEntries((await signer.sign()).headers)
-      const response = await sendRequest(
+      const response = await callService(
         'S3',
         url,
         { method, headers: signed, body },
         { ...network, idleTimeoutMs: idleTimeoutMs * (request.isSlow ? SLOW_FACTOR : 1) },
+        method === 'GET' && key !== '' ? Infinity : undefined,
       )
       const failure = failureOf(method, response)
       if (failure === undefined || expected.includes(failure.code))
@@ -130,6 +132,7 @@ export class S3Bucket {
         this.#credentials.reject(credentials)
         continue
       }
+      if (failure.status === 403 && !isRenewed && this.#credentials.suspect(credentials)) continue
       const problem = `S3 at ${url.origin} returned ${failure.code} for ${method} s3://${this.#name}/${key}.`
       throw responseError(problem, failure, region)
     }

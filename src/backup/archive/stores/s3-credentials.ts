@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { timeOfDay, type Clock } from '../../../clock.ts'
 import { AbortedError, PermissionDeniedError } from '../../../errors.ts'
-import { sendRequest, type Network } from './http-request.ts'
+import { callService, type Network } from './s3-request.ts'
 import { s3Unavailable, safeToken } from './s3-errors.ts'
 import type { Profile, S3Settings } from './s3-settings.ts'
 import { loadPackage } from '../../../resources/load-package.ts'
@@ -48,6 +48,7 @@ export function credentialSource(env: NodeJS.ProcessEnv, { profiles, profileName
 export class CredentialCache {
   readonly #clock: Clock
   #profiles = ''
+  #suspectedAt = -Infinity
   #entry: Entry | undefined
   #renewal: Promise<Credentials> | undefined
 
@@ -76,6 +77,18 @@ export class CredentialCache {
   /** Drops credentials that the store has rejected. */
   reject(credentials: Credentials): void {
     if (this.#entry?.credentials === credentials) this.#entry = undefined
+  }
+
+  /**
+   * Drops credentials that may be the cause of a denial: a revoked session looks like a missing permission. That is more
+   * common, so this is rate-limited. Returns true if they were dropped.
+   */
+  suspect(credentials: Credentials): boolean {
+    const now = this.#clock.now()
+    if (this.#entry?.credentials !== credentials || now - this.#suspectedAt < RENEW_RETRY_MS) return false
+    this.#suspectedAt = now
+    this.#entry = undefined
+    return true
   }
 
   #renew(settings: S3Settings, network: Network): Promise<Credentials> {
@@ -135,7 +148,7 @@ async function fetchCredentials(
       url.search = sdk.buildQueryString(query)
       const content = body === undefined ? [] : [typeof body === 'string' ? Buffer.from(body) : body]
       try {
-        const response = await sendRequest(
+        const response = await callService(
           'The token service',
           url,
           { method, headers, body: content },

@@ -1,19 +1,23 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import https, { type RequestOptions } from 'node:https'
-import { AbortedError, InvalidArgumentError } from '../../../errors.ts'
-import { loadPackage } from '../../../resources/load-package.ts'
-import { s3Unavailable } from './s3-errors.ts'
+import { loadPackage } from '../resources/load-package.ts'
 
 /** An import would also load Node's WebSocket client, which takes 6 MB. */
 const http = process.getBuiltinModule('node:http')
 
-/** Connection settings. */
-export interface Network {
-  /** The source of the proxy variables. */
-  readonly env: NodeJS.ProcessEnv
+/** The standard rules of web application firewalls refuse requests without one. */
+const USER_AGENT = 'balsa'
+
+export interface HttpOptions {
+  /** See `proxyFor`. */
+  readonly proxy: URL | undefined
+  /** Replaces the CAs that Node.js trusts. */
   readonly ca: string | undefined
   readonly signal: AbortSignal | undefined
   readonly idleTimeoutMs: number
+  readonly maxResponseBytes: number
+  /** A server may close an idle connection just as it is reused, so this is for callers that retry. */
+  readonly keepAlive: boolean
 }
 
 export interface HttpRequest {
@@ -28,39 +32,39 @@ export interface HttpResponse {
   readonly body: Buffer
 }
 
-/**
- * Sends one request, through a proxy if one is configured.
- *
- * @param service the kind of server, for messages
- */
+/** Sends one request, and follows no redirects. No error message contains a header or the proxy's credentials. */
 export async function sendRequest(
-  service: string,
   url: URL,
   { method, headers, body }: HttpRequest,
-  { env, ca, signal, idleTimeoutMs }: Network,
+  { proxy, ca, signal, idleTimeoutMs, maxResponseBytes, keepAlive }: HttpOptions,
 ): Promise<HttpResponse> {
-  const { HttpsProxyAgent } = loadPackage('aws')
-  const proxy = proxyFor(url, env)
   const bytes = body.reduce((sum, chunk) => sum + chunk.length, 0)
   const length = bytes > 0 ? { 'content-length': String(bytes) } : {}
+  const fields = { 'user-agent': USER_AGENT, ...headers, ...length }
   const stop = new AbortController()
   const options: RequestOptions = {
     method,
-    headers: { ...headers, ...length },
+    headers: fields,
+    ...(!keepAlive && { agent: false }),
     ca,
     signal: stop.signal,
     timeout: idleTimeoutMs,
   }
   let server = url
   if (proxy && url.protocol === 'https:') {
-    options.agent = new HttpsProxyAgent(proxy, { signal: stop.signal, ...(ca ? { ca } : {}) })
+    const { HttpsProxyAgent } = loadPackage('proxy')
+    options.agent = new HttpsProxyAgent(proxy, {
+      headers: { 'user-agent': USER_AGENT },
+      signal: stop.signal,
+      ...(ca ? { ca } : {}),
+    })
   } else if (proxy) {
     // Most proxies open tunnels only to port 443, so plain HTTP is forwarded instead.
     server = new URL(proxy.origin)
     const user = Buffer.from(decodeURIComponent(`${proxy.username}:${proxy.password}`)).toString('base64')
     const login = proxy.username ? { 'proxy-authorization': `Basic ${user}` } : {}
     options.path = url.href
-    options.headers = { ...headers, ...length, ...login, host: url.host }
+    options.headers = { ...fields, ...login, host: url.host }
   }
 
   const cancel = (): void => stop.abort()
@@ -81,42 +85,26 @@ export async function sendRequest(
       if (bytes > 0) for (const chunk of body) request.write(chunk)
       request.end()
     })
-    const content = Buffer.concat((await response.toArray()) as Buffer[])
+    const content = await readBody(response, maxResponseBytes)
     if (response.statusCode === 407) throw new Error('the proxy returned HTTP 407')
     return { status: response.statusCode ?? 0, headers: response.headers, body: content }
   } catch (error) {
-    if (signal?.aborted) throw new AbortedError('The S3 request was canceled.')
     const { message, code } = (stop.signal.reason ?? error) as NodeJS.ErrnoException
-    throw s3Unavailable(
-      proxy
-        ? `${service} at ${url.origin} is unreachable through the proxy ${proxy.origin} (${message || code}). Check the proxy and NO_PROXY.`
-        : `${service} at ${url.origin} is unreachable (${message || code}). Check the network and AWS_ENDPOINT_URL.`,
-    )
+    // The error for a host with several addresses has no message.
+    throw new Error(message || code, { cause: error })
   } finally {
     clearTimeout(tunnelTimer)
     signal?.removeEventListener('abort', cancel)
   }
 }
 
-/** Matches a host name as `URL` normalizes it. */
-const LOOPBACK = /^((.+\.)?localhost\.?|127(\.\d+){3}|\[::1\]|\[::ffff:7f[\da-f]{2}:[\da-f]+\])$/
-
-/**
- * As in curl and the AWS CLI, an entry of NO_PROXY also matches its subdomains. As in Go, loopback is always exempt,
- * because a proxy would connect to its own machine.
- */
-export function proxyFor(url: URL, env: NodeJS.ProcessEnv): URL | undefined {
-  const variable = url.protocol === 'https:' ? 'HTTPS_PROXY' : 'HTTP_PROXY'
-  const value = env[variable.toLowerCase()] || env[variable]
-  if (!value || LOOPBACK.test(url.hostname)) return undefined
-  const host = url.hostname.replace(/^\[|\]$/g, '')
-  const names = [host, `${url.hostname}:${url.port || (url.protocol === 'https:' ? 443 : 80)}`]
-  for (const entry of (env.no_proxy || env.NO_PROXY || '').toLowerCase().match(/[^\s,]+/g) ?? []) {
-    const suffix = `.${entry.replace(/^\*?\./, '')}`
-    if (entry === '*' || names.some((name) => `.${name}`.endsWith(suffix))) return undefined
+async function readBody(response: AsyncIterable<Buffer>, maxBytes: number): Promise<Buffer> {
+  const chunks: Buffer[] = []
+  let bytes = 0
+  for await (const chunk of response) {
+    bytes += chunk.length
+    if (bytes > maxBytes) throw new Error(`the server returned more than ${maxBytes / 2 ** 20} MiB`)
+    chunks.push(chunk)
   }
-  const text = (value.includes('://') ? value : `http://${value}`).replace(/%(?![\da-f]{2})/gi, '%25')
-  if (/^https?:/i.test(text) && URL.canParse(text)) return new URL(text)
-  // The message omits the value, which may contain a password.
-  throw new InvalidArgumentError(`${variable} must be a URL such as http://proxy.example.com:3128.`)
+  return Buffer.concat(chunks)
 }
