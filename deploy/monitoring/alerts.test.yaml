@@ -250,6 +250,21 @@ tests:
               summary: n1 keeps refusing requests
               description: It is overloaded, low on disk space or memory, or a quota is full. Check the client errors to see which.
 
+  - name: an issuer is down
+    interval: 1m
+    input_series:
+      - series: balsa_condition{job="balsa",instance="n1",kind="issuer"}
+        values: 0 1x10
+    alert_rule_test:
+      - { alertname: BalsaIssuerKeysStale, eval_time: 4m, exp_alerts: [] }
+      - alertname: BalsaIssuerKeysStale
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1, kind: issuer }
+            exp_annotations:
+              summary: n1 cannot get the keys of a token issuer
+              description: Logins may fail, and withdrawn keys stay trusted. Run `balsa status` for the cause.
+
   - name: a certificate is about to expire
     interval: 1m
     input_series:

@@ -120,6 +120,14 @@ groups:
           summary: 'The archive of {{ $labels.job }} is failing or lagging'
           description: Recent changes cannot be restored. Run `balsa archive status` for details.
 
+      - alert: BalsaIssuerKeysStale
+        expr: balsa_condition{kind="issuer"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot get the keys of a token issuer'
+          description: Logins may fail, and withdrawn keys stay trusted. Run `balsa status` for the cause.
+
       - alert: BalsaRateLimitNear
         expr: max by (job, instance) (balsa_rate_limit_usage_ratio) >= 0.8
         for: 5m

@@ -80,9 +80,10 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   'role delete': ['web'],
   'role grant': ['web read config/ --prefix', 'web readwrite counter'],
   'role revoke': ['web config/ --prefix'],
-  issuer: ['ls', 'add k8s --url https://kubernetes.default.svc --audience balsa'],
+  issuer: ['ls', 'add k8s --url https://kubernetes.default.svc.cluster.local --audience balsa'],
   'issuer ls': [''],
   'issuer add': ['ci --url https://token.actions.githubusercontent.com --audience balsa'],
+  'issuer explain': ['/var/run/secrets/balsa/token', '- --json'],
   'issuer rm': ['ci'],
   'issuer bind': [
     'k8s --claim sub=system:serviceaccount:shop:web --role web',

@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from '../errors.ts'
 import { certificatesIn } from '../rpc/tls/pem.ts'
-import { type Issuer, NO_ISSUER } from '../wire/issuers.ts'
+import { type Issuer, NO_ISSUER, bindingProblem, type ClaimRule } from '../wire/issuers.ts'
 import { checkOptions } from './arguments.ts'
 
 /** A signer of JSON Web Tokens. Unless its keys have another source, the nodes discover them from `url`. */
@@ -50,6 +50,16 @@ const FIELDS: Readonly<Record<IssuerChange['action'], readonly string[]>> = Obje
 
 const RULE_FIELDS = new Set(['name', 'value', 'isPrefix'])
 
+/** The starts that all subjects of an issuer share: GitHub, GitLab, HCP Terraform, Kubernetes, SPIFFE, and URLs. */
+const COMMON_STARTS = [
+  'repo:',
+  'project_path:',
+  'organization:',
+  'system:serviceaccount:',
+  'spiffe://',
+  'https://',
+]
+
 export function isIssuerChange(change: { readonly action: string }): change is IssuerChange {
   return Object.hasOwn(FIELDS, change.action)
 }
@@ -64,18 +74,16 @@ export function toWireIssuer(change: IssuerChange): Issuer {
       throw new InvalidArgumentError('claims must be a list of { name, value }')
     const claims = change.claims.map((rule: IssuerBinding['claims'][number]) => {
       const { name, value, isPrefix } = checkOptions(rule, RULE_FIELDS) ?? {}
-      if (change.action === 'bind' && isPrefix === true && value === '')
-        throw new InvalidArgumentError(
-          `the prefix for the claim ${JSON.stringify(name)} is empty, so it would match anyone. ` +
-            "To give the role to all of the issuer's tokens, bind the claim iss to its URL",
-        )
       return {
         name: text("a claim's name", name),
         value: text("a claim's value", value),
         isPrefix: isPrefix === true,
       }
     })
-    return { ...base, bindings: [{ role: text('role', change.role), claims }] }
+    const binding = { role: text('role', change.role), claims }
+    const problem = change.action === 'bind' ? bindingProblem(binding) : undefined
+    if (problem !== undefined) throw new InvalidArgumentError(problem)
+    return { ...base, bindings: [binding] }
   }
   const { url, audience, jwksUrl = '', jwks, ca, kubernetes } = change
   return {
@@ -87,6 +95,25 @@ export function toWireIssuer(change: IssuerChange): Issuer {
     ca: ca ? parsed('the CA', () => certificatesIn(ca).join('')) : '',
     kubernetes: kubernetes === true,
   }
+}
+
+/** Says why a binding may admit more tokens than its author meant. */
+export function bindingWarning({ role, claims }: IssuerBinding): string | undefined {
+  const rules = claims.map((rule) => ({ ...rule, isPrefix: rule.isPrefix === true }))
+  return bindingProblem({ role, claims: rules }) ?? rules.map(ruleWarning).find(Boolean)
+}
+
+function ruleWarning({ name, value, isPrefix }: ClaimRule): string | undefined {
+  if (value === '')
+    return `the rule for ${name} has no value, so it matches the tokens in which that claim is empty`
+  if (!isPrefix) return undefined
+  const prefix = `the prefix ${JSON.stringify(value)}`
+  if (value === '/' || (name === 'sub' && COMMON_STARTS.some((start) => start.startsWith(value))))
+    return `${prefix} names nobody, so it may match all of the issuer's tokens. If a variable should follow it, check that it is set`
+  const isStructured = value.includes('@') || COMMON_STARTS.some((start) => value.startsWith(start))
+  if (isStructured && /[a-z\d]$/i.test(value))
+    return `${prefix} also matches ${JSON.stringify(`${value}-other`)}. End it with a separator, or bind the whole value`
+  return undefined
 }
 
 function text(name: string, value: unknown): string {

@@ -9,13 +9,15 @@ import {
   setArchiveMethod,
   setLimitMethod,
   type UnaryMethod,
+  explainTokenMethod,
 } from '../wire/services.ts'
 import { isRateLimited, PermissionDeniedError, UnavailableError } from '../errors.ts'
 import { clientHeaders, dialTls, type ImmediateLogin, type TlsOptions, withoutScheme } from './credentials.ts'
 import { UnknownMethodError } from './refusals.ts'
 import { unaryCall, UnreachedError } from './unary-call.ts'
+import type { TokenReport } from '../wire/issuers.ts'
 
-export type { ArchiveStatus }
+export type { ArchiveStatus, TokenReport }
 export { DEFAULT_SUBJECT, type Quota, type QuotaUsage, type RateLimit, usageRatio } from '../wire/limits.ts'
 
 const RETRY_MS = 100
@@ -47,6 +49,11 @@ export async function setLimit(change: LimitChange, options: OperatorOptions): P
 /** Lists the quotas, with their usage, and the rate limits that the caller may see. Rejects like `unaryCall`. */
 export function listLimits(options: OperatorOptions): Promise<LimitsResponse> {
   return retryWhileRefused(options, () => callAsOperator(limitsMethod, {}, options, false))
+}
+
+/** Returns the roles that the leader gives a token, or why it refuses it. Rejects like `unaryCall`. */
+export function explainToken(token: string, options: OperatorOptions): Promise<TokenReport> {
+  return retryWhileRefused(options, () => callAsOperator(explainTokenMethod, { token }, options, false))
 }
 
 /** Repeats a call that a node has refused for lack of a leader or because of a rate limit, until the timeout. */

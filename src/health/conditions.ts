@@ -128,6 +128,15 @@ const ROWS = {
     text: ({ warning }) => warning,
     effect: 'Connections fail once it expires.',
   },
+  issuer: {
+    shownIn: 'conditions',
+    text: ({ issuer, problem, hasKeys }) =>
+      hasKeys
+        ? `cannot refresh the keys of the issuer ${issuer}, and uses the last known ones: ${problem}`
+        : `has no keys for the issuer ${issuer}, and refuses its tokens: ${problem}`,
+    effect: "The node may refuse the issuer's tokens, or accept a withdrawn key.",
+    remedy: "Check the issuer, the node's connection to it, and its settings in `balsa issuer ls`.",
+  },
   alarm: {
     shownIn: 'health',
     etcdAlarm: 'CORRUPT',

@@ -32,6 +32,7 @@ interface Facts {
   archive: { archive: ArchiveProgress }
   standby: { follow: FollowProgress }
   certificate: { warning: string }
+  issuer: { issuer: string; problem: string; hasKeys: boolean }
   alarm:
     | { cause: 'olderCopy'; leftBehind: readonly string[] }
     | { cause: 'diverged'; index: number; others: readonly string[]; wrong: 'own' | 'others' | undefined }

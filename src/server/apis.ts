@@ -49,6 +49,8 @@ import { EtcdSnapshotWriter } from '../backup/etcd-snapshot/writer.ts'
 import { type ErrorHandler, guarded } from '../error-handler.ts'
 import type { Logger } from 'pino'
 import type { Callers } from '../requests/callers.ts'
+import { explainTokenAtLeader, localIssuerKeys } from '../api/balsa/issuer-methods.ts'
+import type { ExternalTokens } from '../requests/issuers/external-tokens.ts'
 
 /** The host dependencies of the APIs. */
 export interface ApiEnvironment {
@@ -74,6 +76,7 @@ export interface ApiEnvironment {
 interface ApiDeps extends Pick<FeatureDeps, 'author' | 'channels' | 'config' | 'loaded' | 'replica'> {
   readonly callers: Callers
   readonly admission: Admission
+  readonly externalTokens: ExternalTokens
   readonly budget: ResponseBudget
   readonly observer: RequestObserver
   readonly router: Router
@@ -175,6 +178,7 @@ function balsaApis(
       ...Object.values(atLeader),
       ...INSPECTION_METHODS,
       ...limitMethods(replica),
+      explainTokenAtLeader(replica, deps.externalTokens, callers),
       ...clients.methods(),
       ...deps.features.flatMap(({ methods = [] }) => methods),
     ]),
@@ -206,6 +210,7 @@ function balsaApis(
   const forPeers = balsaApi(
     [
       ...shared,
+      ...unaryRoutes(router, replica.applied, [localIssuerKeys(deps.externalTokens)]),
       [REPORT.path, { class: 'probe', handle: reportHandler(() => recorder.report()) }],
       probe(Status, (request) => status.quick(request as StatusRequest)),
     ],

@@ -19,7 +19,10 @@ import { type ApiEnvironment, type Apis, wireApis } from './apis.ts'
 import { type Feature, type FeatureDeps, type Features, featuresOf, type FeatureStatus } from './features.ts'
 import { NodeHealth } from './health.ts'
 import { conditionsOf, type NodeCondition } from '../replica/health/conditions.ts'
-import { ExternalTokens } from '../requests/issuers/external-tokens.ts'
+import { ExternalTokens, type ExternalTokensDeps } from '../requests/issuers/external-tokens.ts'
+import { findSigner } from '../requests/issuers/verify.ts'
+import { fetchKeySet } from '../config/issuer-key-source.ts'
+import { issuerKeysOfPeers } from '../api/balsa/issuer-methods.ts'
 
 /** Everything that a node takes from its machine, besides its disk. A simulation provides its own. */
 export interface Environment
@@ -34,6 +37,8 @@ export interface Environment
   /** Opens streams to other nodes for Raft, and channels for forwarded calls. */
   readonly dial: Dial
   readonly openChannel: (address: string) => PeerChannel
+  /** Default: HTTP, and real signatures. */
+  readonly issuerIo?: Pick<ExternalTokensDeps, 'fetchKeySet' | 'findSigner'> | undefined
   readonly instruments?: Instruments
 }
 
@@ -57,6 +62,7 @@ interface ConnectedReplica {
 interface RequestPath {
   readonly admission: Admission
   readonly callers: Callers
+  readonly externalTokens: ExternalTokens
   readonly router: Router
   readonly budget: ResponseBudget
   readonly observer: RequestObserver
@@ -82,7 +88,7 @@ export interface AssembledNode extends Apis, ConnectedReplica, RequestPath {
 export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Environment): AssembledNode {
   const { clusterId, clusterName } = loaded.directory.identity
   const core = wireReplica(config, loaded, env)
-  const requests = wireRequests(config, core, env)
+  const requests = wireRequests(config, core, wireExternalTokens(loaded, core, env), env)
   const { channels, replica, transport } = core
   const { admission, budget, callers, observer, router } = requests
   const { archiveIo, clock, logger, openSource, tracer } = env
@@ -111,6 +117,7 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
       isQuotaRejecting: quotas.isRejecting,
       rateLimited: requests.admission.limiter.recentlyRefused,
       certificates: env.certificates?.status,
+      issuers: requests.externalTokens.keyRing.findings,
     })
   }
   const apis = wireApis(env, {
@@ -125,6 +132,7 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
     replica,
     router,
     transport,
+    externalTokens: requests.externalTokens,
     features: all,
     status,
     conditions,
@@ -208,9 +216,32 @@ function wireReplica(config: NodeConfig, loaded: LoadedReplica, env: Environment
   return { channels, replica, transport }
 }
 
+function wireExternalTokens(
+  { directory, members }: LoadedReplica,
+  { channels, replica }: ConnectedReplica,
+  { clock, issuerIo = { fetchKeySet, findSigner }, logger }: Environment,
+): ExternalTokens {
+  const tokens = new ExternalTokens(replica, {
+    ...issuerIo,
+    clock,
+    logger,
+    file: directory.issuerKeys,
+    // A call would reopen the channels of a node that has stopped.
+    fetchFromPeers: (source) =>
+      issuerKeysOfPeers(channels, replica.isStopping ? [] : [...members.others.keys()], source),
+    isCaughtUp() {
+      const { leader, notReady, notServing, toReplay } = replica.view()
+      return leader !== undefined && notReady === undefined && notServing === undefined && toReplay === 0
+    },
+  })
+  replica.events.ticked.observe(tokens.tick.bind(tokens))
+  return tokens
+}
+
 function wireRequests(
   config: NodeConfig,
   { channels, replica }: ConnectedReplica,
+  externalTokens: ExternalTokens,
   env: Environment,
 ): RequestPath {
   const { clock, cpuMs, instruments, logger, tracer } = env
@@ -227,11 +258,9 @@ function wireRequests(
     tracer,
     hasLease,
   })
-  const external = new ExternalTokens(replica, clock, logger)
-  events.ticked.observe(external.tick.bind(external))
-  const callers = new (instruments?.Callers ?? Callers)(replica, undefined, external)
+  const callers = new (instruments?.Callers ?? Callers)(replica, undefined, externalTokens)
   const admission = new Admission(callers, new RateLimiter({ replica, clock, logger }))
   const budget = instruments?.budget ?? new ResponseBudget(clock, env.backlog)
   const router = new Router({ replica, callers, channels, observer, clock, budget, onError: env.onError })
-  return { admission, budget, callers, observer, router }
+  return { admission, budget, callers, externalTokens, observer, router }
 }

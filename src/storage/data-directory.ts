@@ -27,6 +27,7 @@ import { StartsFile, type StartStore } from './starts-file.ts'
 import type { SummarySettings } from './state/row-summaries.ts'
 import { STATE_PREFIX, StateDirectories } from './state/state-directories.ts'
 import type { StateStore } from './state/state-store.ts'
+import { IssuerKeysFile } from './issuer-keys-file.ts'
 
 /** The database names of the log and the initial state. */
 export const LOG = 'log'
@@ -88,6 +89,8 @@ export interface DataDirectory {
   readonly starts: StartStore
   /** The address at which peers reach this node. */
   readonly address: AddressStore
+  /** Absent if the directory has no files. */
+  readonly issuerKeys?: IssuerKeysFile
   /**
    * Marks the directory as unusable, so that no node will start on it again. Rejects with DiskError or DiskFullError.
    */
@@ -159,6 +162,7 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
     const draw = options.pickIncarnation ?? randomIncarnation
     const starts = await StartsFile.open(disk, draw)
     const address = await AddressFile.open(disk)
+    const issuerKeys = await IssuerKeysFile.open(disk)
     let ownIdentity =
       identity ?? newIdentity(options, draw(), isBlank ? firstCluster : await options.join?.())
     // A restored directory has a state, but no entries yet.
@@ -187,6 +191,7 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
       rememberPeer: (id, incarnation) => peers.remember(id, incarnation),
       starts,
       address,
+      issuerKeys,
       retire: (reason) => writeVerdict(disk, reason),
       space: () => disk.space(),
       usage: () => usageOf(disk),
@@ -197,6 +202,7 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
         await peers.close()
         await starts.close()
         await address.close()
+        await issuerKeys.close()
         await states.close()
         await logStore.close()
       },

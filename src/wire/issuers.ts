@@ -1,4 +1,4 @@
-import { bool, list, type MessageType, string } from './codec.ts'
+import { bool, list, message, type MessageType, string, uint } from './codec.ts'
 import { Level } from './feature-level.ts'
 import { leveled } from './leveled.ts'
 
@@ -78,13 +78,116 @@ export function isSecureUrl(url: string): boolean {
   return /^(https:\/\/[^/?#@\s]+|http:\/\/(localhost|127(\.\d{1,3}){3}|\[::1\])(:\d+)?)([/?]\S*)?$/.test(url)
 }
 
+/**
+ * Says why a new binding is refused. An unset variable leaves an empty string, which must not admit strangers. Logs of
+ * earlier releases have such bindings, so the client and the leader check this, and the state machine does not.
+ */
+export function bindingProblem({ claims }: Binding): string | undefined {
+  const prefix = claims.find(({ value, isPrefix }) => isPrefix && value === '')
+  if (prefix !== undefined)
+    return (
+      `the prefix for the claim ${JSON.stringify(prefix.name.slice(0, 128))} is empty, so it matches anyone. ` +
+      "To give the role to all of the issuer's tokens, bind the claim iss to its URL"
+    )
+  if (claims.length === 0 || claims.some(({ value }) => value !== '')) return undefined
+  return (
+    `the value for the claim ${JSON.stringify(claims[0]!.name.slice(0, 128))} is empty, so it matches anyone for whom ` +
+    'the issuer leaves it empty. If you mean that, add a rule with a value'
+  )
+}
+
+/** The claims or the header of a JSON Web Token. */
+export type Claims = Readonly<Record<string, unknown>>
+
+const JWT = /^([\w-]+)\.(e[\w-]+)\.[\w-]*$/
+
 /** Returns the claims of a JSON Web Token without verifying them, or undefined if the text is not one. */
-export function claimsIn(token: string): Readonly<Record<string, unknown>> | undefined {
-  const payload = /^[\w-]+\.(e[\w-]+)\.[\w-]*$/.exec(token)?.[1]
+export function claimsIn(token: string): Claims | undefined {
+  return objectIn(JWT.exec(token)?.[2])
+}
+
+export function headerIn(token: string): Claims | undefined {
+  return objectIn(JWT.exec(token)?.[1])
+}
+
+function objectIn(part: string | undefined): Claims | undefined {
   try {
-    const claims: unknown = payload && JSON.parse(Buffer.from(payload, 'base64url').toString())
-    return typeof claims === 'object' && claims !== null ? (claims as Record<string, unknown>) : undefined
+    const value: unknown = part && JSON.parse(Buffer.from(part, 'base64url').toString())
+    return typeof value === 'object' && value !== null ? (value as Claims) : undefined
   } catch {
     return undefined
   }
 }
+
+// cluster.proto describes the fields of the following messages.
+
+export interface IssuerKeysRequest {
+  readonly source: string
+}
+
+export interface FetchedKeys {
+  readonly jwks: string
+  readonly fetchedAtMs: number
+}
+
+export interface ExplainTokenRequest {
+  readonly token: string
+}
+
+export interface TokenReport {
+  readonly issuer: string
+  readonly identity: string
+  readonly roles: readonly string[]
+  readonly refusal: string
+  readonly undecided: boolean
+  readonly enforced: boolean
+  readonly bindings: readonly BindingReport[]
+}
+
+export interface BindingReport {
+  readonly role: string
+  readonly matches: boolean
+  readonly claims: readonly RuleReport[]
+}
+
+interface RuleReport extends ClaimRule {
+  readonly matches: boolean
+  readonly found: string
+}
+
+export const issuerKeysRequest: MessageType<IssuerKeysRequest> = message<IssuerKeysRequest>({
+  source: [1, string],
+})
+
+export const fetchedKeys: MessageType<FetchedKeys> = message<FetchedKeys>({
+  jwks: [1, string],
+  fetchedAtMs: [2, uint],
+})
+
+export const explainTokenRequest: MessageType<ExplainTokenRequest> = message<ExplainTokenRequest>({
+  token: [1, string],
+})
+
+const ruleReport = message<RuleReport>({
+  name: [1, string],
+  value: [2, string],
+  isPrefix: [3, bool],
+  matches: [4, bool],
+  found: [5, string],
+})
+
+const bindingReport = message<BindingReport>({
+  role: [1, string],
+  matches: [2, bool],
+  claims: [3, list(ruleReport, 'claims')],
+})
+
+export const tokenReport: MessageType<TokenReport> = message<TokenReport>({
+  issuer: [1, string],
+  identity: [2, string],
+  roles: [3, list(string, 'roles')],
+  refusal: [4, string],
+  undecided: [5, bool],
+  enforced: [6, bool],
+  bindings: [7, list(bindingReport, 'bindings')],
+})

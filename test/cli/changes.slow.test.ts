@@ -185,7 +185,7 @@ const ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
 }
 
 const READS =
-  /^(get|history|count|watch|top|du|health|clients|members|user|role|check|completion)$|\b(ls|status|show|slow|verify)$|^archive (log|get)$/
+  /^(get|history|count|watch|top|du|health|clients|members|user|role|check|completion)$|\b(ls|status|show|slow|verify|explain)$|^archive (log|get)$/
 /** They run until they are stopped. For the settings of `serve`, see test/packages/entry-points.slow.test.ts. */
 const PROGRAMS = /^(serve|shell|chaos|maelstrom)$/
 

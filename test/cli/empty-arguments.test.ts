@@ -95,6 +95,7 @@ describe('an empty argument of a command that deletes or grants', () => {
     'role grant web read a --all',
     'issuer bind idp --role web --claim-prefix sub=$UNSET',
     'issuer bind idp --role web --claim a=b --claim-prefix sub=$UNSET',
+    'issuer bind idp --role web --claim branch=$UNSET',
     'clients kill $UNSET',
   ]) {
     it(`changes nothing: ${line.trim()}`, async () => {
@@ -107,7 +108,7 @@ describe('an empty argument of a command that deletes or grants', () => {
   for (const line of [
     'role grant web read $UNSET --prefix',
     'role grant web read $UNSET z',
-    'issuer bind idp --role web --claim branch=$UNSET',
+    'issuer bind idp --role web --claim a=b --claim branch=$UNSET',
     'quota set $UNSET --keys 100',
   ]) {
     it(`causes a warning if a script may mean it: ${line}`, async () => {

@@ -99,6 +99,7 @@ describe('the list of problems', () => {
       alarm: ['balsa_alarm'],
       'two clusters': ['balsa_alarm'],
       certificate: ['balsa_certificate_expiry_timestamp_seconds'],
+      issuer: ['balsa_condition{kind="issuer"}'],
       archive: ['balsa_archive_failing'],
       quota: ['balsa_quota_max_used_ratio'],
       standby: ['balsa_follow_failing', `(balsa_follow_lag_seconds) > ${MAX_STANDBY_LAG_MS / 1000}\n`],

@@ -66,6 +66,9 @@ const SITUATIONS: Readonly<Record<FindingKind, readonly Situation[]>> = {
   archive: [{ view: { archive }, status: { archive } }],
   standby: [{ view: { follow }, status: { follow } }],
   certificate: [{ view: { certificates }, status: { certificates } }],
+  issuer: [true, false].map((hasKeys) => ({
+    view: { issuers: [{ kind: 'issuer', issuer: 'sso', problem: 'HTTP 503', hasKeys }] },
+  })),
   alarm: [
     { view: { alarm: { kind: 'alarm', cause: 'olderCopy', leftBehind: ['n2'] } }, effects: ['CORRUPT'] },
     { view: { alarm: { ...DIVERGED, wrong: 'own' } }, effects: ['CORRUPT'] },

@@ -15,6 +15,8 @@ import { AUDIENCE, IdentityProvider } from '../support/identity-provider.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { Authority } from '../support/tls/authority.ts'
 import { until } from '../support/until.ts'
+import { fetchKeySet } from '../../src/config/issuer-key-source.ts'
+import { findSigner } from '../../src/requests/issuers/verify.ts'
 
 const rule = (name: string, value: string, isPrefix = false): ClaimRule => ({ name, value, isPrefix })
 
@@ -23,7 +25,15 @@ class Verifier {
   readonly clock = new ManualClock()
   accessControl = AccessControl.NONE
   log = ''
-  readonly tokens = new ExternalTokens(this, this.clock, pino({}, { write: (line) => (this.log += line) }))
+  readonly tokens = new ExternalTokens(this, {
+    clock: this.clock,
+    logger: pino({}, { write: (line) => (this.log += line) }),
+    fetchKeySet,
+    findSigner,
+    file: undefined,
+    fetchFromPeers: () => Promise.resolve([]),
+    isCaughtUp: () => true,
+  })
   readonly callers = new Callers(this, undefined, this.tokens)
   readonly #url: string
 
@@ -69,7 +79,7 @@ describe("an issuer's token", { concurrency: true }, () => {
 
   it('is refused with the reason', async () => {
     await using provider = await IdentityProvider.start()
-    const verifier = new Verifier(provider)
+    const verifier = new Verifier(provider, { jwks: JSON.stringify({ keys: [provider.publicKey] }) })
     const now = Math.floor(Date.now() / 1000)
     const { kid } = provider.publicKey
     const pem = createPublicKey({ key: provider.publicKey as JsonWebKey, format: 'jwk' }).export({

@@ -17,6 +17,8 @@ export class IdentityProvider implements AsyncDisposable {
   fetches = 0
   /** While set, it accepts connections and never responds. */
   isHanging = false
+  /** While set, it responds with HTTP 503. */
+  isDown = false
   readonly #server: Server
   #keys: JWK[] = []
   #handle: RequestListener | undefined
@@ -24,7 +26,8 @@ export class IdentityProvider implements AsyncDisposable {
   private constructor(tls: Pair | undefined) {
     const listener: RequestListener = (request, response) => {
       if (request.url === '/jwks') this.fetches++
-      if (!this.isHanging) this.#handle!(request, response)
+      if (this.isDown) response.writeHead(503).end()
+      else if (!this.isHanging) this.#handle!(request, response)
     }
     this.#server = tls ? createTlsServer(tls, listener) : createServer(listener)
   }

@@ -34,6 +34,7 @@ export interface HealthView {
   readonly archive?: ArchiveProgress | null
   readonly follow?: FollowProgress | null
   readonly certificates?: readonly { readonly warning: string }[] | undefined
+  readonly issuers?: readonly Finding<'issuer'>[]
 }
 
 /**
@@ -72,6 +73,7 @@ export function findingsOf(view: Omit<HealthView, 'alarm'>): Finding[] {
     findings.push({ kind: 'standby', follow })
   for (const { warning } of view.certificates ?? [])
     if (warning !== '') findings.push({ kind: 'certificate', warning })
+  if (view.issuers) findings.push(...view.issuers)
   return findings
 }
 

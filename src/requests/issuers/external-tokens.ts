@@ -1,7 +1,6 @@
-import type { Logger } from 'pino'
-import type { Clock } from '../../clock.ts'
+import type { JWK } from 'jose'
+import { timeOfDay } from '../../clock.ts'
 import type { AccessControl } from '../../kv/access/access-control.ts'
-import { NAME } from '../../kv/access/changes.ts'
 import {
   externalIdentity,
   type FailedLogin,
@@ -9,63 +8,66 @@ import {
   refusedToken,
 } from '../../kv/access/identity.ts'
 import { bindingId } from '../../kv/access/issuers.ts'
-import { type ClaimRule, claimsIn, type Issuer, MAX_TOKEN_LENGTH } from '../../wire/issuers.ts'
-import { IssuerKeys } from './issuer-keys.ts'
-import { verifyJwt } from './verify.ts'
-
-type Claims = Readonly<Record<string, unknown>>
+import { type Claims, claimsIn, headerIn, type Issuer, MAX_TOKEN_LENGTH } from '../../wire/issuers.ts'
+import { boundedSubject, claimsProblem, formatProblem, quoteClaim } from './claims.ts'
+import type { IssuerKeys } from './issuer-keys.ts'
+import { KeyRing, type KeyRingDeps } from './key-ring.ts'
+import { includesKey } from './key-set.ts'
+import { matchesBinding } from './rules.ts'
 
 const MAX_CACHED = 10_000
 const MAX_CHECKS = 1000
 
+/** Tokens that wait for a fetch may be forged, and must leave room for those of known keys. */
+const MAX_WAITING = MAX_CHECKS / 2
+
 /** A refusal is repeated for this long without a new check. The cause may be temporary. */
 const REFUSAL_MS = 1000
-
-/** OpenID Connect's limit. */
-const MAX_SUBJECT_LENGTH = 255
 
 const TOO_LARGE = refusedToken(
   `the token has more than ${MAX_TOKEN_LENGTH} characters: request one with fewer claims`,
 )
-const UNKNOWN_ISSUER = refusedToken(
-  "the token's iss claim is not the URL of any issuer: see `balsa issuer ls`",
-)
-const EXPIRED = refusedToken('the token was refused: it has expired')
 const THROTTLED = refusedToken('too many tokens are being checked: try again later', true)
 
-/** The result of a check, which holds until its issuer's settings or keys change. */
+export interface ExternalTokensDeps extends KeyRingDeps {
+  /** Resolves to the key that signed a token, if it is one of these. Checks nothing else. */
+  readonly findSigner: (token: string, keys: readonly JWK[]) => Promise<JWK | undefined>
+}
+
+/** The result of a check, which holds until the issuers or the keys change. */
 interface Verdict {
-  readonly source: IssuerKeys
-  readonly keys: IssuerKeys['keys']
+  readonly identity: string | FailedLogin
   /** In milliseconds since the Unix epoch: when the token expires, or when a refusal is checked again. */
   readonly untilMs: number
-  identity: string | FailedLogin
-  /** The issuers whose bindings `identity` reflects. */
-  issuers: readonly Issuer[] | undefined
+  readonly issuers: readonly Issuer[] | undefined
+  readonly source?: IssuerKeys
+  readonly keys?: IssuerKeys['keys']
+  /** Stays true after any change, so the next verdict needs no signature check. */
+  readonly signer?: JWK
 }
 
 /** Turns the JSON Web Tokens of trusted issuers into identities. Each token's signature is checked once. */
 export class ExternalTokens {
+  readonly keyRing: KeyRing
   readonly #source: { readonly accessControl: AccessControl }
-  readonly #clock: Clock
-  readonly #logger: Logger
+  readonly #deps: ExternalTokensDeps
   #issuers: readonly Issuer[] | undefined
-  /** By the issuer's name. */
-  #keys = new Map<string, IssuerKeys>()
-  /** These two are keyed by a hash of the token. */
-  readonly #verdicts = new Map<string, Verdict>()
+  /** These three are keyed by a hash of the token. Verdicts without a signer are apart, so forgeries evict no others. */
+  readonly #signed = new Map<string, Verdict>()
+  readonly #unsigned = new Map<string, Verdict>()
   readonly #checks = new Map<string, Promise<CallerIdentity>>()
+  #waiting = 0
 
-  constructor(source: { readonly accessControl: AccessControl }, clock: Clock, logger: Logger) {
+  constructor(source: { readonly accessControl: AccessControl }, deps: ExternalTokensDeps) {
+    this.keyRing = new KeyRing(deps)
     this.#source = source
-    this.#clock = clock
-    this.#logger = logger
+    this.#deps = deps
   }
 
   /** Call periodically. Every node keeps the keys, so that it has them if it becomes the leader while an issuer is down. */
   tick(): void {
     this.#followSettings()
-    if (this.#issuers !== undefined) for (const keys of this.#keys.values()) keys.refreshIfDue()
+    if (this.keyRing.isActive) this.keyRing.tick()
   }
 
   /**
@@ -74,29 +76,30 @@ export class ExternalTokens {
    */
   identityOf(authorization: string, hash: string): CallerIdentity | Promise<CallerIdentity> {
     this.#followSettings()
-    const verdict = this.#verdicts.get(hash)
+    const nowMs = timeOfDay(this.#deps.clock)
+    const known = this.#signed.get(hash) ?? this.#unsigned.get(hash)
     const isCurrent =
-      verdict !== undefined &&
-      this.#keys.get(verdict.source.issuer.name) === verdict.source &&
-      verdict.keys === verdict.source.keys
-    if (isCurrent && Date.now() < verdict.untilMs) return this.#identityFrom(verdict, authorization)
-    if (isCurrent && typeof verdict.identity === 'string') return EXPIRED
+      known !== undefined && known.issuers === this.#issuers && known.keys === known.source?.keys
+    if (isCurrent && nowMs < known.untilMs) return known.identity
     const token = bearerOf(authorization)
     if (token.length > MAX_TOKEN_LENGTH) return TOO_LARGE
     const claims = claimsIn(token)
     if (claims === undefined) return undefined
-    const candidates = [...this.#keys.values()].filter(({ issuer }) => issuer.url === claims.iss)
-    const source =
-      candidates.find(({ issuer }) => [claims.aud].flat().includes(issuer.audience)) ?? candidates[0]
-    if (source === undefined) return UNKNOWN_ISSUER
+    const issuer = issuerOf(claims, this.#issuers)
+    if (issuer === undefined) return this.#remember(hash, this.#refusal(unknownIssuer(claims)))
+    const problem = formatProblem(headerIn(token), claims, nowMs)
+    if (problem !== undefined) return this.#remember(hash, this.#refusal(refusedBy(issuer, problem)))
+    const source = this.keyRing.keysOf(issuer)
+    if (known?.signer !== undefined && source.keys !== undefined)
+      return this.#remember(hash, this.#judge(token, issuer, source, known.signer))
     if (!this.#checks.has(hash)) {
       if (this.#checks.size >= MAX_CHECKS) return THROTTLED
-      const check = this.#check(token, claims, source)
+      const issuers = this.#issuers
+      const check = this.#check(token, issuer, source)
         .finally(() => this.#checks.delete(hash))
-        .then((result) => {
-          if (this.#verdicts.size >= MAX_CACHED) this.#verdicts.delete(this.#verdicts.keys().next().value!)
-          this.#verdicts.set(hash, result)
+        .then((verdict) => {
           // The settings may have changed in the meantime.
+          this.#remember(hash, { ...verdict, issuers })
           return this.identityOf(authorization, hash)
         })
       this.#checks.set(hash, check)
@@ -104,52 +107,82 @@ export class ExternalTokens {
     return this.#checks.get(hash)
   }
 
-  async #check(token: string, claims: Claims, source: IssuerKeys): Promise<Verdict> {
-    const { name } = source.issuer
+  async #check(token: string, issuer: Issuer, source: IssuerKeys): Promise<Verdict> {
+    const { findSigner } = this.#deps
+    await source.ready
     let { keys } = source
-    let failure = await verifyJwt(token, source.issuer, keys)
-    if (failure === 'unknown key') {
-      if (keys === source.keys) await source.refresh()
-      failure = await verifyJwt(token, source.issuer, (keys = source.keys))
+    let signer = keys && (await findSigner(token, keys))
+    if (signer === undefined) {
+      // Whatever the token's key id is, the issuer may have a new key.
+      if (keys === source.keys) {
+        if (this.#waiting >= MAX_WAITING) return { ...this.#refusal(THROTTLED), source, keys }
+        this.#waiting++
+        await source.refresh().finally(() => this.#waiting--)
+      }
+      keys = source.keys
+      signer = keys && (await findSigner(token, [...keys, ...source.withdrawn]))
     }
-    if (failure === 'unknown key')
-      failure =
-        source.problem === undefined
-          ? refusedToken(
-              `the token from ${name} was refused: it is not signed with any of that issuer's keys`,
-            )
-          : refusedToken(`cannot fetch the keys of the issuer ${name}: ${source.problem}`, true)
-    if (!isSubject(claims.sub))
-      failure ??= refusedToken(
-        `the token from ${name} was refused: its sub claim must have 1 to ${MAX_SUBJECT_LENGTH} visible characters`,
-      )
-    const untilMs = failure === undefined ? Number(claims.exp) * 1000 : Date.now() + REFUSAL_MS
-    return { source, keys, untilMs, identity: failure ?? '', issuers: undefined }
+    if (signer !== undefined) return this.#judge(token, issuer, source, signer)
+    const failure =
+      source.problem === undefined
+        ? refusedBy(issuer, "its signature is invalid, or it is not signed with any of that issuer's keys")
+        : refusedToken(`cannot fetch the keys of the issuer ${issuer.name}: ${source.problem}`, true)
+    return { ...this.#refusal(failure), source, keys }
   }
 
-  #identityFrom(verdict: Verdict, authorization: string): CallerIdentity {
-    if (verdict.issuers === this.#issuers || typeof verdict.identity !== 'string') return verdict.identity
-    const claims = claimsIn(bearerOf(authorization))!
-    const issuer = this.#issuers!.find(({ name }) => name === verdict.source.issuer.name)!
-    const matching = issuer.bindings.filter((each) => each.claims.every((rule) => satisfies(claims, rule)))
-    verdict.issuers = this.#issuers
+  #judge(token: string, issuer: Issuer, source: IssuerKeys, signer: JWK): Verdict {
+    const claims = claimsIn(token)!
+    const basis = { issuers: this.#issuers, source, keys: source.keys, signer }
+    const isWithdrawn = !includesKey(source.keys!, signer)
+    // The key returns if the last response came from a server of the issuer that was out of date.
+    if (isWithdrawn) void source.refresh()
+    const problem = isWithdrawn
+      ? "its key was withdrawn, so it is not signed with any of that issuer's keys"
+      : claimsProblem(headerIn(token)!, claims, issuer.audience, timeOfDay(this.#deps.clock))
+    if (problem !== undefined) return { ...this.#refusal(refusedBy(issuer, problem)), ...basis }
+    const matching = issuer.bindings.filter((each) => matchesBinding(claims, each))
     // Sorted, because the copies of a fast write must be the same on every node.
     const ids = matching.map((each) => bindingId(issuer, each)).sort()
-    return (verdict.identity = externalIdentity(issuer.name, claims.sub as string, ids))
+    const identity = externalIdentity(issuer.name, boundedSubject(claims.sub as string), ids)
+    return { ...basis, identity, untilMs: Number(claims.exp) * 1000 }
+  }
+
+  #refusal(identity: FailedLogin): Verdict {
+    return { identity, untilMs: timeOfDay(this.#deps.clock) + REFUSAL_MS, issuers: this.#issuers }
+  }
+
+  /** Even a cheap refusal is cached: the router repeats a read if its caller's identity is no longer the same object. */
+  #remember(hash: string, verdict: Verdict): CallerIdentity {
+    this.#signed.delete(hash)
+    this.#unsigned.delete(hash)
+    const verdicts = verdict.signer === undefined ? this.#unsigned : this.#signed
+    if (verdicts.size >= MAX_CACHED) verdicts.delete(verdicts.keys().next().value!)
+    verdicts.set(hash, verdict)
+    return verdict.identity
   }
 
   #followSettings(): void {
     const { issuers } = this.#source.accessControl.table
     if (issuers === this.#issuers) return
     this.#issuers = issuers
-    const settingsOf = (issuer: Issuer): string => JSON.stringify({ ...issuer, bindings: [] })
-    const keysOf = (issuer: Issuer): IssuerKeys => {
-      const known = this.#keys.get(issuer.name)
-      const isSame = known !== undefined && settingsOf(known.issuer) === settingsOf(issuer)
-      return isSame ? known : new IssuerKeys(issuer, this.#clock, this.#logger)
-    }
-    this.#keys = new Map(issuers?.map((issuer) => [issuer.name, keysOf(issuer)]))
+    this.keyRing.setIssuers(issuers ?? [])
   }
+}
+
+/** Several issuers may have the same URL, each with its own audience. */
+export function issuerOf({ aud, iss }: Claims, issuers: readonly Issuer[] = []): Issuer | undefined {
+  const candidates = issuers.filter(({ url }) => url === iss)
+  return candidates.find(({ audience }) => [aud].flat().includes(audience)) ?? candidates[0]
+}
+
+function unknownIssuer({ iss }: Claims): FailedLogin {
+  return refusedToken(
+    `the token's iss claim is not the URL of any issuer: it is ${quoteClaim(iss)}; see \`balsa issuer ls\``,
+  )
+}
+
+function refusedBy({ name }: Issuer, problem: string): FailedLogin {
+  return refusedToken(`the token from ${name} was refused: ${problem}`)
 }
 
 /** When the JSON Web Token in a header claims to expire, in milliseconds since the Unix epoch. */
@@ -160,25 +193,4 @@ export function claimedExpiry(authorization: string): number | undefined {
 
 function bearerOf(authorization: string): string {
   return /^bearer +(.*)$/i.exec(authorization)?.[1] ?? ''
-}
-
-/** A subject appears in messages and logs, like a user's name. */
-function isSubject(subject: unknown): boolean {
-  if (typeof subject !== 'string' || subject === '' || subject.length > MAX_SUBJECT_LENGTH) return false
-  return subject.isWellFormed() && [...subject].every((character) => NAME.test(`#${character}`))
-}
-
-function satisfies(claims: Claims, { name, value, isPrefix }: ClaimRule): boolean {
-  return [claimAt(claims, name)].flat().some((found) => {
-    if (typeof found !== 'string' && typeof found !== 'number' && typeof found !== 'boolean') return false
-    return isPrefix ? `${found}`.startsWith(value) : `${found}` === value
-  })
-}
-
-/** A name may contain dots itself, as in `kubernetes.io.namespace`. */
-function claimAt(claims: unknown, path: string): unknown {
-  if (typeof claims !== 'object' || claims === null) return undefined
-  if (Object.hasOwn(claims, path)) return (claims as Claims)[path]
-  const outer = Object.keys(claims).find((name) => path.startsWith(`${name}.`))
-  return outer === undefined ? undefined : claimAt((claims as Claims)[outer], path.slice(outer.length + 1))
 }

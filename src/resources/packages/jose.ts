@@ -1,1 +1,1 @@
-export { createLocalJWKSet, errors, jwtVerify } from 'jose'
+export { createLocalJWKSet, jwtVerify } from 'jose'

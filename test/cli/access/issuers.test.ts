@@ -13,6 +13,10 @@ import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { fakeWorld } from '../support/fake-context.ts'
 import { openBackup } from '../../../src/client/backup.ts'
+import { callAsOperator } from '../../../src/client/operator-call.ts'
+import { accessChange } from '../../../src/wire/access-control.ts'
+import { NO_ISSUER } from '../../../src/wire/issuers.ts'
+import { kvMethods } from '../../../src/wire/services.ts'
 
 const ROOT = { BALSA_USER: 'root:a long password' }
 
@@ -168,6 +172,86 @@ describe('an external identity', () => {
   })
 })
 
+describe('balsa issuer explain', () => {
+  it('shows the roles and rules or the refusal, and never the token', async () => {
+    await using site = await Site.start()
+    await site.succeed([
+      'issuer',
+      'bind',
+      'sso',
+      '--claim',
+      'sub=web',
+      '--claim',
+      'email=a@b',
+      '--role',
+      'root',
+    ])
+    const token = await site.provider.sign({ groups: ['shop'], email: 'a@b', email_verified: false })
+    const long = await site.provider.sign({ groups: ['shop'], sub: 'é'.repeat(2000) })
+    const file = join(site.dir, 'token')
+    writeFileSync(file, `${token}\r\n`)
+    for (const [args, expected] of [
+      [
+        [token],
+        /^0 Identity: sso#web Roles: shop .*root fails .*email=a@b fails.*not verified.*sub=web matches/,
+      ],
+      [['Bearer', token], /^0 Identity/],
+      [[file, '--json'], /^0 .*"roles":\["shop"]/],
+      [[long], /^0 Identity: sso#é{191}~/],
+      [[(await site.run(['user', 'token'])).split(' ')[1]!], /^0 Identity: root Roles: root/],
+      [[await site.provider.sign()], /^1 .*Roles: none .*the claim is missing/],
+      [[await site.provider.sign({ iss: 'urn:other' })], /^1 Refused: .*"urn:other"/],
+      [['a.b.c'], /^1 Refused: this is not a JSON Web Token/],
+      [[`"${token}"`], /^2 .*neither an existing file nor a token/],
+      [[token, token], /^2 /],
+    ] as const) {
+      const output = await site.run(['issuer', 'explain', ...args])
+      assert.match(output, expected)
+      assert.ok(!(output + site.log).includes(token.split('.')[2]!))
+    }
+    assert.match(await site.run(['issuer', 'explain', token], { BALSA_TOKEN: token }), /needs the root role/)
+    assert.match(await site.run(['put', 'shop/a', '1'], { BALSA_TOKEN: long }), /^0/)
+  })
+})
+
+describe('a binding that may admit strangers', () => {
+  it('is refused by the leader if it is empty, and otherwise causes warnings', async () => {
+    await using site = await Site.start()
+    const method = {
+      path: kvMethods.ChangeRights.path,
+      requestSerialize: accessChange.encode,
+      responseDeserialize: () => ({}),
+    }
+    const options = {
+      endpoints: [site.node.clientAddress],
+      timeoutMs: 30_000,
+      login: { user: 'root', password: 'a long password' },
+    }
+    for (const isPrefix of [true, false]) {
+      const bindings = [{ role: 'root', claims: [{ name: 'sub', value: '', isPrefix }] }]
+      const change = {
+        user: '',
+        role: '',
+        password: new Uint8Array(),
+        permission: null,
+        action: 'bind',
+        issuer: { ...NO_ISSUER, name: 'sso', bindings },
+      } as const
+      await assert.rejects(callAsOperator(method, change, options), {
+        code: 'INVALID_ARGUMENT',
+        message: /is empty/,
+      })
+    }
+    const bind = (prefix: string) =>
+      site.run(['issuer', 'bind', 'sso', '--role', 'shop', '--claim-prefix', `sub=${prefix}`])
+    assert.equal(await bind('repo:acme/'), '0 OK ')
+    assert.doesNotMatch(await site.run(['issuer', 'ls']), /warning|root/)
+    assert.match(await bind('repo:'), /^0 .*names nobody/)
+    assert.match(await bind('repo:acme'), /^0 .*also matches/)
+    assert.match(await site.run(['issuer', 'ls']), /names nobody.*also matches/)
+  })
+})
+
 describe('an issuer', () => {
   it('is refused if it is unsafe or ambiguous', async () => {
     await using site = await Site.start()
@@ -198,11 +282,17 @@ describe('an issuer', () => {
     assert.match(await site.run(['issuer', 'ls']), /No bindings/)
   })
 
-  it('survives a restart and a backup, and is not copied to a standby', async () => {
+  it('survives a restart during its outage and a backup, and is not copied to a standby', async () => {
     await using site = await Site.start()
     const env = { BALSA_TOKEN: await site.provider.token() }
+    assert.match(await site.run(['put', 'shop/a', 'first'], env), /^0/)
+    site.provider.isDown = true
     await site.restart()
     assert.match(await site.run(['put', 'shop/a', 'saved'], env), /^0/)
+    await until('the condition', async () =>
+      /cannot refresh the keys of the issuer sso.*503/.test(await site.run(['status'])),
+    )
+    site.provider.isDown = false
     const [backup, dir] = [join(site.dir, 'backup'), join(site.dir, 'restored')]
     await site.succeed(
       ['backup', backup],

@@ -1,13 +1,21 @@
+import { existsSync } from 'node:fs'
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import type { IssuerBinding, IssuerChange, IssuerInfo } from '../../../client/issuers.ts'
+import {
+  type IssuerBinding,
+  type IssuerChange,
+  type IssuerInfo,
+  bindingWarning,
+} from '../../../client/issuers.ts'
 import { systemClock } from '../../../clock.ts'
-import type { Invocation } from '../../context.ts'
+import { type Invocation, type CliContext } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { readText } from '../../input/text-input.ts'
 import { warn } from '../../mistakes.ts'
 import { formatTable } from '../../output/columns.ts'
 import { createColors } from '../../output/terminal.ts'
 import { type Call, printResult, printTable, withClient } from '../../with-client.ts'
+import { explainToken, type TokenReport } from '../../../client/operator-call.ts'
+import { escapeField } from '../../output/escape.ts'
 
 type Rule = IssuerBinding['claims'][number]
 
@@ -20,8 +28,12 @@ interface AddFlags {
   readonly kubernetes?: boolean
 }
 
-/** The name of the API server inside a cluster, which is also the default issuer. */
+/** The name of the API server inside a cluster, which is the usual issuer. kubeadm appends the DNS domain. */
 const IN_CLUSTER = /^https:\/\/kubernetes\.default\.svc(\.[\w.-]+)?\/?$/
+
+const NOT_ENFORCED = 'access control is off, so tokens are not checked: see `balsa auth enable`'
+
+const EXPLAIN_TIMEOUT_MS = 10_000
 
 /** `balsa issuer`: trusts the tokens of other systems, and gives them roles. */
 export function addIssuer(program: Command, invocation: Invocation): void {
@@ -36,8 +48,7 @@ export function addIssuer(program: Command, invocation: Invocation): void {
         given.action === 'bind'
           ? await call.client.accessControl({ timeoutMs }).catch(() => undefined)
           : undefined
-      if (state?.enabled === false)
-        await warn(context, 'access control is off, so tokens are not checked: see `balsa auth enable`')
+      if (state?.enabled === false) await warn(context, NOT_ENFORCED)
       return ExitCode.Ok
     })
 
@@ -115,15 +126,62 @@ export function addIssuer(program: Command, invocation: Invocation): void {
           context,
           '"*" is taken literally, because there are no wildcards. Use --claim-prefix, without it',
         )
-      const empty = flags.claim?.find(({ value }) => value === '')
-      if (action === 'bind' && empty !== undefined)
-        await warn(
-          context,
-          `--claim ${empty.name}= has no value, so it matches the tokens in which that claim is empty`,
-        )
       await change(command, { action, issuer, role: flags.role, claims })
+      const warning = action === 'bind' ? bindingWarning({ role: flags.role, claims }) : undefined
+      if (warning !== undefined) await warn(context, warning)
     })
   }
+  addExplain(parent, invocation)
+}
+
+function addExplain(parent: Command, invocation: Invocation): void {
+  const { context } = invocation
+  const command = parent
+    .command('explain')
+    .description('show which roles a token gets, or why it is refused; exits with 1 if it gets none')
+    .argument('<file...>', 'a file with the token, - for standard input, or the token itself')
+    .usage('[options] <file|token|->')
+  // Variadic, because the usual error for extra arguments would print them, as in `Bearer $TOKEN` without quotes.
+  command.action(async (words: string[]) => {
+    const token = await readToken(words.join(' '), context)
+    await withClient(command, invocation, async (call) => {
+      // The leader may have to wait for its turn to fetch keys, and then for an issuer that does not respond.
+      const timeoutMs = call.options.isTimeoutGiven ? call.options.timeoutMs : EXPLAIN_TIMEOUT_MS
+      const report = await explainToken(token, { ...call.options, timeoutMs })
+      await printTable(call, report, formatReport(report, context))
+      if (!report.enforced && !call.options.json) await warn(context, NOT_ENFORCED)
+      if (report.undecided) return ExitCode.Unavailable
+      return report.roles.length > 0 ? ExitCode.Ok : ExitCode.NotFound
+    })
+  })
+}
+
+/** No error quotes the argument, which may be a damaged token. */
+async function readToken(argument: string, context: CliContext): Promise<string> {
+  const isFile = argument === '-' || existsSync(argument)
+  const text = isFile ? await readText(argument, context) : argument
+  const token = text.trim().replace(/^bearer +/i, '')
+  if (/^[\w-]+\.[\w-]+\.\S*$/.test(token)) return token
+  const problem = isFile ? 'the input is not a token' : 'the argument is neither an existing file nor a token'
+  throw new UsageError(`${problem}: expected one token, with three parts separated by dots`)
+}
+
+function formatReport(
+  { bindings, identity, refusal, roles, undecided }: TokenReport,
+  context: CliContext,
+): string {
+  const line = (label: string, text: string): string => `${label}: ${escapeField(text, context.stdout)}`
+  if (refusal !== '') return line(undecided ? 'Not checked' : 'Refused', refusal)
+  const summary = `${line('Identity', identity)}\n${line('Roles', roles.join(', ') || 'none')}`
+  const rows = bindings.flatMap(({ role, matches, claims }) =>
+    claims.map((rule, i) => [
+      ...(i === 0 ? [role, matches ? 'matches' : 'fails'] : ['', '']),
+      formatRule(rule),
+      `${rule.matches ? 'matches' : 'fails'}: the claim is ${rule.found}`,
+    ]),
+  )
+  if (rows.length === 0) return summary
+  return `${summary}\n\n${formatTable(['role', 'binding', 'rule', 'result'], rows, createColors(context))}`
 }
 
 function ruleParser(isPrefix: boolean): (text: string, previous?: Rule[]) => Rule[] {
@@ -152,6 +210,13 @@ async function list(call: Call): Promise<number> {
     { issuers },
     issuers.length === 0 ? 'No issuers. Add one with `balsa issuer add`.' : tables.join('\n\n'),
   )
+  for (const issuer of call.options.json ? [] : issuers) {
+    for (const binding of issuer.bindings) {
+      const warning = bindingWarning(binding)
+      if (warning !== undefined)
+        await warn(call.invocation.context, `in a binding of ${issuer.name} to ${binding.role}, ${warning}`)
+    }
+  }
   return ExitCode.Ok
 }
 

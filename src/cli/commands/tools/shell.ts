@@ -234,7 +234,8 @@ class Shell {
 const MAX_HISTORY_LINES = 1000
 
 /** Matches lines that may contain a password or token. These are not saved. */
-const HAS_SECRET = /(?:^|\s)(?:user\s(?:.*\s)?(?:add|password|passwd)\s|--(?:user|token)[\s=])/
+const HAS_SECRET =
+  /(?:^|\s)(?:user\s(?:.*\s)?(?:add|password|passwd)\s|issuer\s(?:.*\s)?explain\s|--(?:user|token)[\s=])/
 
 /** The path of the shell's history file: in XDG_STATE_HOME if set, otherwise in the home directory, if any. */
 export function historyFile(env: Readonly<Record<string, string | undefined>>): string | undefined {
