@@ -119,7 +119,7 @@ function objectIn(part: string | undefined): Claims | undefined {
   }
 }
 
-// cluster.proto describes the fields of the following messages.
+// raft.proto and cluster.proto describe the fields of the following messages.
 
 export interface IssuerKeysRequest {
   readonly source: string

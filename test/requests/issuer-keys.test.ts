@@ -99,6 +99,7 @@ class Node {
       await this.clock.advance(MIN_INTERVAL_MS)
       return outcome.settled
     })
+    assert.ifError(outcome.error)
     return resultOf(outcome.value)
   }
 }

@@ -64,7 +64,7 @@ export function explainTokenAtLeader(
   })
 }
 
-/** `Cluster.IssuerKeys`, for the peer port. */
+/** `Raft.IssuerKeys`, for the peer port. */
 export function localIssuerKeys({ keyRing }: ExternalTokens): Method<IssuerKeysRequest, FetchedKeys> {
   return {
     path: issuerKeysMethod.path,
