@@ -6,12 +6,14 @@ import {
   type Permission,
   type AccessChange as WireChange,
   type AccessTable,
+  NO_CHANGE,
 } from '../wire/access-control.ts'
 import type { IssueTokenRequest, IssueTokenResponse } from '../wire/unary/access-control.ts'
 import { checkOptions } from './arguments.ts'
 import type { Namespace } from './namespace.ts'
 import { keyRange, type Range } from './scan.ts'
 import { isIssuerChange, type IssuerChange, type IssuerInfo, toWireIssuer } from './issuers.ts'
+import { isTokenChange, type TokenChange, type TokenStatus, toWireTokenChange } from './tokens.ts'
 
 export { hashPassword }
 
@@ -55,6 +57,8 @@ export interface AccessControl {
   readonly roles: readonly { readonly name: string; readonly permissions: readonly RolePermission[] }[]
   /** Absent if there are none. */
   readonly issuers?: readonly IssuerInfo[]
+  /** Only if requested. */
+  readonly tokens?: TokenStatus
 }
 
 /**
@@ -85,14 +89,6 @@ export function tokenRequest(ttlMs: number | undefined): IssueTokenRequest {
 /** A login sends the password in base64, and nodes accept at most 16 KiB of headers. */
 export const MAX_PASSWORD_BYTES = 10 * 1024
 
-const NO_CHANGE: WireChange = Object.freeze({
-  action: '',
-  user: '',
-  role: '',
-  password: NO_BYTES,
-  permission: null,
-})
-
 /** The fields of each action, besides `action` itself. */
 const FIELDS: Readonly<Record<AccessControlChange['action'], readonly string[]>> = Object.freeze({
   enable: ['force'],
@@ -118,11 +114,12 @@ const IGNORED: Readonly<Partial<Record<AccessControlChange['action'], readonly s
 
 /** Validates a change and hashes its password. Rejects with InvalidArgumentError. */
 export async function toWireChange(
-  change: AccessControlChange | IssuerChange,
+  change: AccessControlChange | IssuerChange | TokenChange,
   { limits, prefix }: Namespace,
 ): Promise<WireChange> {
   if (typeof change !== 'object' || change === null)
     throw new InvalidArgumentError('a change must be an object with an `action`')
+  if (isTokenChange(change)) return toWireTokenChange(change)
   if (isIssuerChange(change)) return { ...NO_CHANGE, action: change.action, issuer: toWireIssuer(change) }
   const { action } = change
   if (!Object.hasOwn(FIELDS, action))

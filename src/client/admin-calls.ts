@@ -10,8 +10,9 @@ import {
 import { type ChangeOptions, changeRequest, type Member, type MemberChange } from './members.ts'
 import type { IssuerChange } from './issuers.ts'
 import type { ClientDeps } from './deps.ts'
+import { type TokenChange, toTokenStatus } from './tokens.ts'
 
-const ACCESS_CONTROL_OPTIONS = new Set(['own', 'timeoutMs', 'signal'])
+const ACCESS_CONTROL_OPTIONS = new Set(['own', 'tokens', 'timeoutMs', 'signal'])
 
 /** A dummy key for reads whose only purpose is to find the leader. */
 const PROBE_KEY = Buffer.from('\0')
@@ -19,7 +20,7 @@ const PROBE_KEY = Buffer.from('\0')
 export function writeAccessControl(
   deps: ClientDeps,
   method: string,
-  change: AccessControlChange | IssuerChange,
+  change: AccessControlChange | IssuerChange | TokenChange,
   options: CallOptions | undefined,
 ): Promise<void> {
   const { namespace, requests } = deps
@@ -35,15 +36,20 @@ export function writeAccessControl(
 export function readAccessControl(
   deps: ClientDeps,
   method: string,
-  options: (CallOptions & { readonly own?: boolean | undefined }) | undefined,
+  options:
+    (CallOptions & { readonly own?: boolean | undefined; readonly tokens?: boolean | undefined }) | undefined,
 ): Promise<AccessControl> {
   const { requests, timeoutMs: defaultMs } = deps
   return promiseOf(method, undefined, (resolve, reject) => {
-    const { own, timeoutMs } = checkOptions(options, ACCESS_CONTROL_OPTIONS) ?? {}
+    const { own, tokens, timeoutMs } = checkOptions(options, ACCESS_CONTROL_OPTIONS) ?? {}
     requests.queryAccessControl(
       own,
       checkTimeout(timeoutMs ?? defaultMs),
-      (table) => resolve(toAccessControl(table)),
+      (table) =>
+        resolve({
+          ...toAccessControl(table),
+          ...(tokens && !own && { tokens: toTokenStatus(table.tokens) }),
+        }),
       reject,
       signalOf(options),
     )

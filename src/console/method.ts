@@ -15,6 +15,7 @@ import type { ControlNode } from './raft/types.ts'
 import type { Admission } from '../requests/admission.ts'
 import type { CallerIdentity } from '../kv/access/identity.ts'
 import type { ErrorHandler } from '../error-handler.ts'
+import type { TokenSigner } from '../requests/tokens/signer.ts'
 
 /** The node components that the console's methods depend on. */
 export interface ConsoleDeps {
@@ -29,6 +30,7 @@ export interface ConsoleDeps {
   readonly router: Router
   readonly admission: Admission
   readonly callers: Callers
+  readonly signer: TokenSigner
   readonly clients: ClientDirectory
   readonly channels: PeerChannels
   readonly clock: Clock

@@ -2,7 +2,7 @@ import { InvalidArgumentError, PermissionDeniedError } from '../errors.ts'
 import { ANY_USER } from '../kv/access/permissions.ts'
 import { unauthenticated, nameOf } from '../kv/access/identity.ts'
 import { toError } from '../wire/error-detail.ts'
-import { tokenFor } from '../wire/token.ts'
+import { timeOfDay } from '../clock.ts'
 import type { ConsoleDeps, Methods } from './method.ts'
 
 /** How long a login lasts. */
@@ -14,6 +14,8 @@ export function sessionMethods({
   description,
   replica,
   callers,
+  clock,
+  signer,
 }: ConsoleDeps): Methods<'session' | 'login'> {
   return {
     session(_request, { user, isSecure }) {
@@ -39,7 +41,10 @@ export function sessionMethods({
       const name = await callers.userWith({ name: user, password })
       const stored = name === user ? accessControl.user(user)?.password : undefined
       if (stored === undefined) throw toError(unauthenticated(name), { write: false })
-      return { token: tokenFor(user, stored, Math.ceil((Date.now() + LOGIN_MS) / 1000) * 1000) }
+      const expiresAtMs = Math.ceil((timeOfDay(clock) + LOGIN_MS) / 1000) * 1000
+      const token = await signer.issue({ name: user, expiresAtMs }, stored)
+      if (typeof token !== 'string') throw toError(token, { write: false })
+      return { token }
     },
   }
 }

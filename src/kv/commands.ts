@@ -1,7 +1,7 @@
 import type { Expiry } from '../wire/types.ts'
 import { Level } from './feature-level.ts'
 import { applyAccessChange } from './access/changes.ts'
-import { isOwnPassword, permissionsForWrite, ANY_USER } from './access/permissions.ts'
+import { isOwnPassword, permissionsForWrite, ANY_USER, isOwnToken } from './access/permissions.ts'
 import { AccessControl } from './access/access-control.ts'
 import { isUnfinished, runStep, type LongWork } from './long-work.ts'
 import { toCommandResult, copyEntry, type Session, type Sessions, unknownSession } from './sessions.ts'
@@ -13,6 +13,7 @@ import type { ArchiveAndStandby } from '../wire/archive-and-standby.ts'
 import type { Meta } from './layout.ts'
 import { quotaRefusal } from './quota-guard.ts'
 import { standbyRefusal } from './standby.ts'
+import { applyTokenChange, TOKEN_ACTIONS } from './access/tokens.ts'
 
 /** An operation that completes in a single event loop turn. */
 type ImmediateOperation = Parameters<Writes['apply']>[0]
@@ -104,15 +105,16 @@ export class Commands {
   /** Returns a refusal if the command's user lacks the required permissions, or undefined if the command is allowed. */
   refusalOf({ user, operation }: Command): ErrorDetail | undefined {
     if (!this.accessControl.enabled) return undefined
-    // Users may always change their own password.
+    // Users may always change their own password, and revoke their own tokens.
     const writable = this.accessControl.permittedKeys(user, 'write')
-    const required = isOwnPassword(operation, user)
-      ? ANY_USER
-      : permissionsForWrite(
-          operation,
-          (lease) => this.#writes.forbiddenKeys(lease, writable),
-          (lease) => this.#writes.otherUsersKeys(lease, writable),
-        )
+    const required =
+      operation.type === 'rights' && (isOwnPassword(operation, user) || isOwnToken(operation, user))
+        ? ANY_USER
+        : permissionsForWrite(
+            operation,
+            (lease) => this.#writes.forbiddenKeys(lease, writable),
+            (lease) => this.#writes.otherUsersKeys(lease, writable),
+          )
     return this.accessControl.refusalOf(user, required)
   }
 
@@ -191,7 +193,10 @@ export class Commands {
   ): Outcome | ErrorDetail | LongWork<Outcome | ErrorDetail> {
     if (isImmediate(operation)) return this.#writes.apply(operation, this.revision, context)
     if (operation.type === 'rights') {
-      const next = applyAccessChange(this.accessControl, operation, context.featureLevel)
+      const next =
+        context.featureLevel >= Level.SignedTokens && TOKEN_ACTIONS.has(operation.action)
+          ? applyTokenChange(this.accessControl, operation, (id) => this.#writes.hasLease(id))
+          : applyAccessChange(this.accessControl, operation, context.featureLevel)
       if (!(next instanceof AccessControl)) return next
       return runStep(this.#replaceAccessControl(next))
     }

@@ -128,7 +128,7 @@ export class Replay {
       }
       // A base may have newer users and roles than the records at its revision.
       const recorded = record.rights && AccessControl.decode(record.rights)
-      if (recorded && recorded.table.changes >= accessControl.table.changes) accessControl = recorded
+      if (recorded && recorded.version >= accessControl.version) accessControl = recorded
     }
     if (accessControl !== store.accessControl) yield* keys.trackQuotas(accessControl.limits.quotas)
     store.revision = revision

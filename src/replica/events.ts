@@ -45,6 +45,8 @@ export class ReplicaEvents {
   readonly applying = new Topic<(entry: LogEntry) => void>(this)
   /** The state machine has just applied this entry, and nothing after it. */
   readonly applied = new Topic<(entry: LogEntry, result: ApplyResult) => void>(this)
+  /** A timestamp was applied. There is one about a second after any change, and at least one every ten minutes. */
+  readonly stamped = new Topic<() => void>(this)
   /** A batch of entries has been applied. */
   readonly advanced = new Topic<() => void>(this)
   /** A snapshot has replaced the state machine, or it was unloaded to make room for one. */

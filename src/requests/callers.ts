@@ -1,6 +1,5 @@
 import { createHash } from 'node:crypto'
 import {
-  EXPIRED_TOKEN,
   THROTTLED_LOGIN,
   INVALID_LOGIN,
   INVALID_TOKEN,
@@ -9,11 +8,12 @@ import {
   nameOf,
 } from '../kv/access/identity.ts'
 import { type AccessControl, ROOT } from '../kv/access/access-control.ts'
-import type { HeldLeases } from '../kv/types.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import { hashPassword, verifyPassword } from '../wire/access-control.ts'
-import { RENEWABLE_TOKEN_TTL_MS, type TokenUser, verifyToken } from '../wire/token.ts'
+import { RENEWABLE_TOKEN_TTL_MS } from '../wire/token.ts'
 import { claimedExpiry, type ExternalTokens } from './issuers/external-tokens.ts'
+import { type Clock, systemClock, timeOfDay } from '../clock.ts'
+import { type CallersSource, tokenIn, TokenVerifier, type VerifiedToken } from './tokens/verifier.ts'
 
 /** The maximum number of cached results. */
 const MAX_CACHED = 10_000
@@ -35,18 +35,6 @@ interface CachedResult {
   readonly stored: Uint8Array
   /** The authenticated user: `name`, or INVALID_LOGIN. */
   readonly user: CallerIdentity
-  /** In milliseconds since the Unix epoch. */
-  readonly expiresAtMs: number
-  /** If set, the result stays valid past `expiresAtMs` for as long as this lease exists. */
-  readonly lease?: bigint | undefined
-}
-
-/** The users and leases against which callers are authenticated. */
-export interface CallersSource {
-  /** The current users and roles. */
-  readonly accessControl: AccessControl
-  /** The leases, some of which keep tokens alive. Default: none. */
-  readonly machine?: { readonly leases: Pick<HeldLeases, 'find'> }
 }
 
 /**
@@ -66,16 +54,25 @@ export class Callers {
   readonly #waiters: (() => void)[] = []
   readonly #maxChecks: number
   readonly #external: ExternalTokens | undefined
+  readonly #tokens: TokenVerifier
+  readonly #clock: Clock
 
   /** @param maxChecks the maximum number of running and queued checks */
-  constructor(source: CallersSource, maxChecks = 1000, external?: ExternalTokens) {
+  constructor(
+    source: CallersSource,
+    maxChecks = 1000,
+    external?: ExternalTokens,
+    clock: Clock = systemClock(),
+  ) {
+    this.#clock = clock
+    this.#tokens = new TokenVerifier(source, clock)
     this.#external = external
     this.#source = source
     this.#maxChecks = maxChecks
   }
 
   /**
-   * Returns the caller's identity, or a promise of it while the password is being checked. Returns undefined if the request
+   * Returns the caller's identity, or a promise of it while its credentials are being checked. Returns undefined if the request
    * has no credentials or the cluster has no users. Records the user in the caller's account.
    */
   userOf(caller: Caller): CallerIdentity | Promise<CallerIdentity> {
@@ -101,18 +98,11 @@ export class Callers {
     if (authorization !== this.#last.header)
       this.#last = { header: authorization, hash: hashOf(authorization) }
     const { hash } = this.#last
-    const cached = this.#cachedUser(hash)
-    if (cached !== undefined) return cached
+    const known = this.#cachedUser(hash) ?? this.#tokens.identityOf(authorization, hash)
+    if (known !== undefined) return known
     const external = accessControl.table.issuers && this.#external?.identityOf(authorization, hash)
     if (external !== undefined) return external
-    const holder = this.#verifyToken(authorization)
-    if (holder === 'expired') return EXPIRED_TOKEN
-    if (holder === 'wrong') return INVALID_TOKEN
-    if (holder !== undefined) {
-      const { name } = holder
-      this.#addToCache(hash, { ...holder, user: name, stored: accessControl.user(name)!.password })
-      return name
-    }
+    if (/^bearer /i.test(authorization)) return INVALID_TOKEN
     const credentials = credentialsOf(authorization)
     return credentials === undefined ? INVALID_LOGIN : this.#userWith(hash, credentials)
   }
@@ -140,47 +130,36 @@ export class Callers {
   }
 
   /**
-   * Returns when a request's token expires, in milliseconds since the Unix epoch, or Infinity if it has no valid
-   * token.
+   * Returns when a request's token expires, in milliseconds since the Unix epoch, or Infinity if it has none.
    *
    * @param ifRenewed the value to return for a token that is renewed by use. Default: its expiry if it is not used
    *   again
    */
-  expiryOf(caller: Caller, ifRenewed = Date.now() + RENEWABLE_TOKEN_TTL_MS): number {
-    const token = this.tokenOf(caller)
-    if (token === undefined)
-      return (
-        (this.#source.accessControl.enabled ? claimedExpiry(caller.authorization ?? '') : undefined) ??
-        Infinity
-      )
-    return token.lease === undefined ? token.expiresAtMs : ifRenewed
+  expiryOf(caller: Caller, ifRenewed = timeOfDay(this.#clock) + RENEWABLE_TOKEN_TTL_MS): number {
+    const { authorization = '' } = caller
+    const verified = this.tokenOf(caller)
+    if (verified === undefined && !this.#source.accessControl.enabled) return Infinity
+    // A token that cannot be verified yet may be accepted in a moment.
+    const token = verified ?? tokenIn(authorization)
+    if (token === undefined) return claimedExpiry(authorization) ?? Infinity
+    return Math.min(token.isRenewable ? ifRenewed : token.expiresAtMs, verified?.revokedAtMs ?? Infinity)
   }
 
-  hasToken(caller: Caller): boolean {
-    return this.tokenOf(caller) !== undefined
+  /** True even if the token is invalid, because it may have been valid when the caller was authenticated. */
+  hasToken({ authorization }: Caller): boolean {
+    return tokenIn(authorization) !== undefined
   }
 
   /** Returns the request's token, if it is valid. */
-  tokenOf({ authorization = '' }: Caller): TokenUser | undefined {
-    const holder = this.#verifyToken(authorization)
-    return typeof holder === 'object' ? holder : undefined
-  }
-
-  /** Verifies a bearer token (RFC 6750). Returns undefined if the header has none. */
-  #verifyToken(authorization: string): TokenUser | 'expired' | 'wrong' | undefined {
-    const token = /^bearer +(.*)$/i.exec(authorization)?.[1]
-    if (token === undefined) return undefined
-    const storedOf = (name: string): Uint8Array | undefined => this.#source.accessControl.user(name)?.password
-    return verifyToken(token, storedOf, Date.now(), (lease) => this.#hasLease(lease))
-  }
-
-  #hasLease(id: bigint): boolean {
-    return this.#source.machine?.leases.find(id) !== undefined
+  tokenOf({ authorization }: Caller): VerifiedToken | undefined {
+    const result =
+      authorization === undefined ? undefined : this.#tokens.check(authorization, hashOf(authorization))
+    return result && 'name' in result ? result : undefined
   }
 
   async #check(hash: string, { name, password }: Credentials, stored: Uint8Array): Promise<CallerIdentity> {
     const user = (await this.#withHashSlot(() => verifyPassword(password, stored))) ? name : INVALID_LOGIN
-    this.#addToCache(hash, { name, user, stored, expiresAtMs: Infinity })
+    this.#addToCache(hash, { name, user, stored })
     return user
   }
 
@@ -207,9 +186,7 @@ export class Callers {
   /** Returns the cached user for this hash, or undefined if there is none or the password has changed since. */
   #cachedUser(hash: string): CallerIdentity {
     const cached = this.#cache.get(hash)
-    if (cached === undefined || !this.#isPasswordUnchanged(cached)) return undefined
-    const { user, expiresAtMs, lease } = cached
-    return Date.now() < expiresAtMs || (lease !== undefined && this.#hasLease(lease)) ? user : EXPIRED_TOKEN
+    return cached !== undefined && this.#isPasswordUnchanged(cached) ? cached.user : undefined
   }
 
   #isPasswordUnchanged({ name, stored }: CachedResult): boolean {

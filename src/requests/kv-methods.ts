@@ -13,6 +13,7 @@ import * as sessions from '../wire/unary/sessions.ts'
 import * as writes from '../wire/unary/writes.ts'
 import type { MethodName } from './request-meter.ts'
 import type { Method } from './request.ts'
+import { concernsTokens, loggedTokenChange } from './tokens/changes.ts'
 
 type Write = Omit<Method<Command, CommandResult>, 'path'>
 type Read = Omit<Method<ReadRequest, ReadResponse>, 'path'>
@@ -132,13 +133,18 @@ export const KV_METHODS = withPaths({
   LeaseTimeToLive: leaseRead(false),
   ChangeRights: {
     ...write(rights.changeRightsRequest, rights.changeRightsResponse),
-    execute(request, { callers, store }) {
+    execute(request, { callers, clock, replica, store }) {
       const { body, bytes, caller, user } = request
       // A forwarded write no longer shows whether its caller was on a node's machine, which SetLimit checks.
       if (body.operation.type === 'rights' && isLimitAction(body.operation.action))
         return request.fail(
           refusal('PERMISSION_DENIED', 'use Cluster.SetLimit to change quotas and rate limits'),
         )
+      if (body.operation.type === 'rights' && concernsTokens(body.operation)) {
+        const change = loggedTokenChange(body.operation, request, replica, clock)
+        if ('code' in change) return request.fail(change)
+        return store.write({ ...body, operation: { type: 'rights', ...change } }, request)
+      }
       // Otherwise a stolen token could be turned into permanent access.
       if (!isOwnPassword(body.operation, user) || !callers.hasToken(caller))
         return store.write(body, request, bytes)

@@ -13,6 +13,8 @@ import type { MethodName } from './request-meter.ts'
 import type { CallClass } from './admission.ts'
 import type { ClientRequest } from '../wire/frames.ts'
 import type { CallerIdentity } from '../kv/access/identity.ts'
+import type { Clock } from '../clock.ts'
+import type { Replica } from '../replica/replica.ts'
 
 /** Declared with methods rather than properties, so that any Method is assignable to `Method<unknown, unknown>`. */
 export interface MethodCodec<Message> {
@@ -38,7 +40,12 @@ export interface Method<Body, Result> {
    */
   execute(
     request: Request<Body, Result>,
-    node: { store: Store; callers: Pick<Callers, 'hasToken'> },
+    node: {
+      store: Store
+      callers: Pick<Callers, 'hasToken'>
+      replica: Pick<Replica, 'leaderHint' | 'machine' | 'status'>
+      clock: Clock
+    },
   ): Promise<void> | void
   /**
    * Returns the error for a write that was applied but did not succeed, or undefined if its result is a normal

@@ -16,7 +16,7 @@ import { type ErrorHandler, rethrow } from '../error-handler.ts'
 const RETRY_DELAY_MS = 25
 
 export interface RouterDeps extends ForwarderDeps {
-  readonly replica: ForwarderDeps['replica'] & Pick<Replica, 'leaderHint' | 'status' | 'store'>
+  readonly replica: ForwarderDeps['replica'] & Pick<Replica, 'leaderHint' | 'machine' | 'status' | 'store'>
   readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
   readonly observer: RequestListener
   readonly clock: Clock
@@ -41,7 +41,12 @@ export class Router implements Completion {
   constructor(deps: RouterDeps) {
     this.observer = deps.observer
     this.#deps = deps
-    this.#node = { store: deps.replica.store, callers: deps.callers }
+    this.#node = {
+      store: deps.replica.store,
+      callers: deps.callers,
+      replica: deps.replica,
+      clock: deps.clock,
+    }
     this.#forwarder = new Forwarder(deps, (request) => {
       request.budgetSlot?.release()
       deps.observer.finished(request)

@@ -51,6 +51,7 @@ import type { Logger } from 'pino'
 import type { Callers } from '../requests/callers.ts'
 import { explainTokenAtLeader, localIssuerKeys } from '../api/balsa/issuer-methods.ts'
 import type { ExternalTokens } from '../requests/issuers/external-tokens.ts'
+import type { TokenSigner } from '../requests/tokens/signer.ts'
 
 /** The host dependencies of the APIs. */
 export interface ApiEnvironment {
@@ -75,6 +76,7 @@ export interface ApiEnvironment {
 /** The parts of the node that the APIs use. */
 interface ApiDeps extends Pick<FeatureDeps, 'author' | 'channels' | 'config' | 'loaded' | 'replica'> {
   readonly callers: Callers
+  readonly signer: TokenSigner
   readonly admission: Admission
   readonly externalTokens: ExternalTokens
   readonly budget: ResponseBudget
@@ -145,6 +147,7 @@ export function wireApis(env: ApiEnvironment, deps: ApiDeps): Apis {
       onError,
       replica,
       router,
+      signer: deps.signer,
       tracer,
       clients,
       description,
@@ -184,7 +187,12 @@ function balsaApis(
     ]),
     [
       kvMethods.IssueToken.path,
-      { class: 'read', handle: tokenHandler(replica, callers, (error) => observer.rejected(error)) },
+      {
+        class: 'read',
+        handle: tokenHandler({ callers, clock, replica, signer: deps.signer }, (error) =>
+          observer.rejected(error),
+        ),
+      },
     ],
     probe(StateDigests, async () => ({ id, clusterId: author.clusterId, digests: replica.digests.list })),
   ]
@@ -244,6 +252,7 @@ function etcdApi(
     conditions,
     replica,
     router,
+    signer: deps.signer,
     id: config.id,
     clusterId: deps.author.clusterId,
     atLeader,

@@ -23,6 +23,7 @@ import { ExternalTokens, type ExternalTokensDeps } from '../requests/issuers/ext
 import { findSigner } from '../requests/issuers/verify.ts'
 import { fetchKeySet } from '../config/issuer-key-source.ts'
 import { issuerKeysOfPeers } from '../api/balsa/issuer-methods.ts'
+import { TokenSigner } from '../requests/tokens/signer.ts'
 
 /** Everything that a node takes from its machine, besides its disk. A simulation provides its own. */
 export interface Environment
@@ -131,6 +132,7 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
     observer,
     replica,
     router,
+    signer: wireSigner(loaded, core, env),
     transport,
     externalTokens: requests.externalTokens,
     features: all,
@@ -238,6 +240,16 @@ function wireExternalTokens(
   return tokens
 }
 
+function wireSigner(
+  { directory, members }: LoadedReplica,
+  { channels, replica }: ConnectedReplica,
+  { clock, logger }: Environment,
+): TokenSigner {
+  const signer = new TokenSigner({ channels, clock, logger, members, replica, file: directory.tokenKey })
+  replica.events.stamped.observe(signer.maintain.bind(signer))
+  return signer
+}
+
 function wireRequests(
   config: NodeConfig,
   { channels, replica }: ConnectedReplica,
@@ -258,7 +270,7 @@ function wireRequests(
     tracer,
     hasLease,
   })
-  const callers = new (instruments?.Callers ?? Callers)(replica, undefined, externalTokens)
+  const callers = new (instruments?.Callers ?? Callers)(replica, undefined, externalTokens, clock)
   const admission = new Admission(callers, new RateLimiter({ replica, clock, logger }))
   const budget = instruments?.budget ?? new ResponseBudget(clock, env.backlog)
   const router = new Router({ replica, callers, channels, observer, clock, budget, onError: env.onError })

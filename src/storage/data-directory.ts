@@ -28,6 +28,7 @@ import type { SummarySettings } from './state/row-summaries.ts'
 import { STATE_PREFIX, StateDirectories } from './state/state-directories.ts'
 import type { StateStore } from './state/state-store.ts'
 import { IssuerKeysFile } from './issuer-keys-file.ts'
+import { TokenKeyFile } from './token-key-file.ts'
 
 /** The database names of the log and the initial state. */
 export const LOG = 'log'
@@ -91,6 +92,7 @@ export interface DataDirectory {
   readonly address: AddressStore
   /** Absent if the directory has no files. */
   readonly issuerKeys?: IssuerKeysFile
+  readonly tokenKey: Pick<TokenKeyFile, 'read' | 'write'>
   /**
    * Marks the directory as unusable, so that no node will start on it again. Rejects with DiskError or DiskFullError.
    */
@@ -173,6 +175,7 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
       if (toJoin) ownIdentity = newIdentity(options, identity.joined ? identity.incarnation : draw(), toJoin)
     }
     if (ownIdentity !== identity) await writeIdentity(disk, ownIdentity)
+    const tokenKey = new TokenKeyFile(disk, ownIdentity.incarnation)
     return {
       path: disk.path,
       identity: ownIdentity,
@@ -192,6 +195,7 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
       starts,
       address,
       issuerKeys,
+      tokenKey,
       retire: (reason) => writeVerdict(disk, reason),
       space: () => disk.space(),
       usage: () => usageOf(disk),
@@ -199,10 +203,7 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
         await disk.verifyDatabase?.(LOG, { pace })
       },
       async close() {
-        await peers.close()
-        await starts.close()
-        await address.close()
-        await issuerKeys.close()
+        for (const file of [peers, starts, address, issuerKeys, tokenKey]) await file.close()
         await states.close()
         await logStore.close()
       },

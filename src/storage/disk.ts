@@ -27,8 +27,10 @@ export interface Disk {
   /**
    * Replaces a file atomically, so a crash leaves either the old or the new version: writes a temporary file, syncs
    * it, renames it, and syncs the directory.
+   *
+   * @param mode the file's permissions. Default: those of any new file
    */
-  replaceFile(name: string, content: Uint8Array): Promise<void>
+  replaceFile(name: string, content: Uint8Array, mode?: number): Promise<void>
   /** Opens a file of fixed-size slots for writing in place. If it is missing, creates it with `size` zero bytes. */
   openSlotFile(name: string, size: number): Promise<SlotFile>
   /**

@@ -195,12 +195,17 @@ function withoutPassword({
   rateLimit,
   force,
   issuer,
+  tokens,
 }: AccessChange): Readonly<Record<string, unknown>> {
   const names = {
     action: truncate(action),
     user: truncate(user) || undefined,
     role: truncate(role) || undefined,
     force,
+  }
+  if (tokens !== undefined) {
+    const { key, keyId = key?.id, revocation } = tokens
+    return { ...names, tokenId: revocation?.id, keyId, node: key?.node }
   }
   if (issuer !== undefined) {
     const { name, url, audience, jwksUrl, bindings } = issuer

@@ -23,6 +23,8 @@ import {
   rateLimit,
 } from './limits.ts'
 import { type Issuer, issuer } from './issuers.ts'
+import { NO_BYTES } from './protobuf.ts'
+import { type TokenChange, tokenChange, type TokenTable, tokenTable } from './token-table.ts'
 
 const { First } = Level
 
@@ -59,6 +61,8 @@ export interface AccessTable {
   readonly limits?: Limits | undefined
   /** Sorted by name. Absent if there are none. */
   readonly issuers?: readonly Issuer[] | undefined
+  /** Absent below feature level `SignedTokens`, and until a user has a password. */
+  readonly tokens?: TokenTable | undefined
 }
 
 /** A change to users, roles or limits (message AccessChange of kv.proto). */
@@ -75,7 +79,18 @@ export interface AccessChange {
   /** Admit the change even if no administrator could log in afterward. */
   readonly force?: boolean | undefined
   readonly issuer?: Issuer | undefined
+  /** The token to revoke, or the id of the key to withdraw. The leader replaces it with `tokens`. */
+  readonly token?: string | undefined
+  readonly tokens?: TokenChange | undefined
 }
+
+export const NO_CHANGE: AccessChange = Object.freeze({
+  action: '',
+  user: '',
+  role: '',
+  password: NO_BYTES,
+  permission: null,
+})
 
 /** A change to a limit, in the form that the log and Cluster.SetLimit take. */
 export function toAccessChange(change: LimitChange): AccessChange {
@@ -109,11 +124,13 @@ export const accessTable: MessageType<AccessTable> = converted(
     changes: [4, uint],
     limits: [5, optional(limits)],
     issuers: [6, list(issuer, 'issuers')],
+    tokens: [7, optional(tokenTable)],
   }),
   (table: AccessTable) => ({ ...table, issuers: table.issuers ?? [] }),
-  ({ limits, issuers, ...table }): AccessTable => ({
+  ({ limits, issuers, tokens, ...table }): AccessTable => ({
     ...table,
     ...(limits && { limits }),
+    ...(tokens && { tokens }),
     ...(issuers.length > 0 && { issuers }),
   }),
 )
@@ -129,6 +146,8 @@ export const ACCESS_CHANGE: LeveledFields<AccessChange> = {
   // Only the leader's `RequestGuard` reads this, so a node that skips it cannot diverge.
   force: [8, optional(bool), First],
   issuer: [9, optional(issuer, 'issuer'), Level.Issuers],
+  token: [10, optional(string), Level.SignedTokens],
+  tokens: [11, optional(tokenChange, 'token change'), Level.SignedTokens],
 }
 
 /** The codec for a change. */

@@ -53,9 +53,11 @@ export const Level = Object.freeze({
   IdleSessions: 12,
   /** Increments with bounds, conditions on integers, and the comparisons `atMost` and `atLeast`. */
   Bounds: 13,
+  /** Tokens that nodes sign with their own keys, and their revocation. Tokens of the old kind end 30 days later. */
+  SignedTokens: 14,
 })
 
 export type Level = (typeof Level)[keyof typeof Level]
 
 /** The highest level that this version supports. */
-export const NEWEST_LEVEL = Level.Bounds
+export const NEWEST_LEVEL = Level.SignedTokens

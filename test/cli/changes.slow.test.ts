@@ -181,11 +181,12 @@ const ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
   'cli/keys/once': ['once --lock --trust-exit-code --grace'],
   'cli/keys/wrapped-command.slow': ['lock --grace', 'elect --grace'],
   'cluster/long/damage': ['recover --set-aside --rebuild'],
+  'requests/tokens/cluster.slow': ['user revoke-token', 'auth withdraw-key', 'auth refuse-old-tokens'],
   'standby/recovery.slow': ['follow --prefix --promote --recopy'],
 }
 
 const READS =
-  /^(get|history|count|watch|top|du|health|clients|members|user|role|check|completion)$|\b(ls|status|show|slow|verify|explain)$|^archive (log|get)$/
+  /^(get|history|count|watch|top|du|health|clients|members|user|role|check|completion)$|\b(ls|keys|status|show|slow|verify|explain)$|^archive (log|get)$/
 /** They run until they are stopped. For the settings of `serve`, see test/packages/entry-points.slow.test.ts. */
 const PROGRAMS = /^(serve|shell|chaos|maelstrom)$/
 

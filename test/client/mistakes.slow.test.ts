@@ -107,6 +107,7 @@ const CLIENT_CALLS: Readonly<Record<string, readonly Call[]>> = {
   changeRights: changes.filter(([change]) => 'role' in change! && !('user' in change || 'issuer' in change)),
   accessControl: [[{ own: false }]],
   rights: [[{ own: false }]],
+  revokeToken: [['a.1.b', CALL]],
   issueToken: [[{ ttlMs: 1000 }]],
   transferLeader: [['m', CALL]],
   removeAllListeners: [],
@@ -125,7 +126,7 @@ const KEYV_CALLS: Readonly<Record<string, readonly Call[]>> = {
 }
 
 /** These are refused even when correct, because the node has no access control and no member `m`. */
-const REFUSED: readonly string[] = ['issueToken', 'transferLeader', 'changeMembers']
+const REFUSED: readonly string[] = ['issueToken', 'revokeToken', 'transferLeader', 'changeMembers']
 
 /** Ends a call of `lead`. */
 class Elected extends Error {}

@@ -4,7 +4,7 @@ import { ANY_USER } from '../../src/kv/access/permissions.ts'
 import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { Callers } from '../../src/requests/callers.ts'
 import { hashPassword } from '../../src/wire/access-control.ts'
-import { tokenFor } from '../../src/wire/token.ts'
+import { oldToken } from '../../src/wire/token.ts'
 import { INVALID_LOGIN } from '../../src/kv/access/identity.ts'
 
 const basicAuth = (text: string) => ({ authorization: `Basic ${Buffer.from(text).toString('base64')}` })
@@ -45,7 +45,7 @@ describe("a node's callers", () => {
     }
     const callers = new Callers(source)
     const bearer = (endsInMs: number) => ({
-      authorization: `Bearer ${tokenFor('web', stored, Date.now() + endsInMs)}`,
+      authorization: `Bearer ${oldToken({ name: 'web', expiresAtMs: Date.now() + endsInMs }, stored)}`,
     })
     const answerTo = (basicAuth: { authorization: string }): string | undefined =>
       source.accessControl.refusalOf(callers.userOf(basicAuth) as string, ANY_USER)?.message

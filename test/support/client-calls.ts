@@ -51,6 +51,7 @@ export const CALLS: Record<Exclude<Method, keyof typeof ENDLESS_CALLS>, Call> = 
   rights: (client, options) => client.rights(options),
   changeAccessControl: (client, options) => client.changeAccessControl({ action: 'disable' }, options),
   accessControl: (client, options) => client.accessControl(options),
+  revokeToken: (client, options) => client.revokeToken('a.1.b', options),
   issueToken: (client, options) => client.issueToken(options),
   transferLeader: (client, options) => client.transferLeader(undefined, options),
 }

@@ -17,6 +17,7 @@ import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 import { operatorMethod } from './operator-method.ts'
 import type { Method } from '../../requests/request.ts'
 import type { CallerIdentity } from '../../kv/access/identity.ts'
+import { concernsTokens } from '../../requests/tokens/changes.ts'
 
 /** Cluster.SetLimit, the only way to change a quota or a rate limit, and Cluster.Limits. Both run on the leader. */
 export function limitMethods(replica: Replica): Method<unknown, unknown>[] {
@@ -24,7 +25,8 @@ export function limitMethods(replica: Replica): Method<unknown, unknown>[] {
     replica,
     { path: setLimitMethod.path, request: accessChange, response: emptyMessage },
     async (change, user): Promise<object | ErrorDetail> => {
-      if (!isLimitAction(change.action)) return invalid('SetLimit only changes quotas and rate limits')
+      if (!isLimitAction(change.action) || concernsTokens(change))
+        return invalid('SetLimit only changes quotas and rate limits')
       const command = commandOf(NO_SESSION, { type: 'rights', ...change })
       return new Promise<CommandResult | ErrorDetail>((resolve) =>
         replica.store.write(command, { user, succeed: resolve, fail: resolve }),

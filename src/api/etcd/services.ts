@@ -21,10 +21,12 @@ import { EtcdStore } from './store.ts'
 import { unaryHandler, type MethodHandler, serverStreamHandler, statusOf, type EtcdStream } from './calls.ts'
 import { etcdEventFormat, WatchStream } from './watch.ts'
 import type { CallClass } from '../../requests/admission.ts'
+import type { TokenSigner } from '../../requests/tokens/signer.ts'
 
 export interface EtcdServicesDeps extends Omit<EtcdNodeDeps, 'store' | 'callers'> {
   readonly router: Router
   readonly callers: Callers
+  readonly signer: TokenSigner
   readonly writeSnapshot: WriteSnapshot
   /** Whether the client port and the peer port use TLS. */
   readonly tls: { readonly clients: boolean; readonly nodes: boolean }
@@ -59,18 +61,19 @@ const CLASSES = Object.entries({
   ],
 }) as [CallClass, string[]][]
 
-type Users = Pick<Callers, 'hash' | 'userOf' | 'userWith' | 'expiryOf'>
+type Users = Pick<TokenSigner, 'issue'> & Pick<Callers, 'hash' | 'userOf' | 'userWith' | 'expiryOf'>
 
 /** Creates all etcd API services (see docs/etcd.md), as a translation layer over Balsa's store. */
 export function etcdServices({
   router,
   callers,
+  signer,
   tls,
   writeSnapshot,
   ...deps
 }: EtcdServicesDeps): EtcdServices {
   const protos = loadEtcdProtos()
-  const store = new EtcdStore(router, callers)
+  const store = new EtcdStore(router, callers, deps.clock)
   // Some clients only watch or request the status. Their tokens must be kept alive too.
   const users: Users = {
     userOf(caller) {
@@ -78,6 +81,7 @@ export function etcdServices({
       return callers.userOf(caller)
     },
     userWith: (login) => callers.userWith(login),
+    issue: (claims, passwordHash) => signer.issue(claims, passwordHash),
     hash: (password) => callers.hash(password),
     expiryOf: (caller, ifRenewed) => callers.expiryOf(caller, ifRenewed),
   }

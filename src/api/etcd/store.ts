@@ -11,6 +11,7 @@ import type { CommandResult, Operation } from '../../wire/types.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 import { EtcdError, errorOf, errors } from './errors.ts'
 import { TokenRenewer } from './token-renewer.ts'
+import type { Clock } from '../../clock.ts'
 
 /** How long a request waits for a leader, in milliseconds. etcd's own limit is 7 s. */
 const LEADER_WAIT_MS = 5000
@@ -26,9 +27,9 @@ export class EtcdStore {
   readonly #router: Pick<Router, 'submit'>
   readonly #tokens: TokenRenewer
 
-  constructor(router: Pick<Router, 'submit'>, callers: Pick<Callers, 'tokenOf'>) {
+  constructor(router: Pick<Router, 'submit'>, callers: Pick<Callers, 'tokenOf'>, clock?: Clock) {
     this.#router = router
-    this.#tokens = new TokenRenewer(this, callers)
+    this.#tokens = new TokenRenewer(this, callers, clock)
   }
 
   /** Keeps the caller's token alive, for requests that are handled without the store. */

@@ -3,6 +3,7 @@ import type { Callers } from '../../requests/callers.ts'
 import { RENEWABLE_TOKEN_TTL_MS } from '../../wire/token.ts'
 import type { ReadResponse, ReadRequest } from '../../wire/reads.ts'
 import type { CommandResult, Operation } from '../../wire/types.ts'
+import { type Clock, timeOfDay } from '../../clock.ts'
 
 /** A token in use is renewed at this interval. */
 const RENEW_INTERVAL_MS = 5 * 60_000
@@ -27,6 +28,7 @@ interface LeaseStore {
  */
 export class TokenRenewer {
   readonly #store: LeaseStore
+  readonly #clock: Clock | undefined
   readonly #callers: Pick<Callers, 'tokenOf'>
   /**
    * Maps an Authorization header to the time after which using it triggers a renewal, in milliseconds since the
@@ -34,7 +36,8 @@ export class TokenRenewer {
    */
   readonly #renewAt = new Map<string, number>()
 
-  constructor(store: LeaseStore, callers: Pick<Callers, 'tokenOf'>) {
+  constructor(store: LeaseStore, callers: Pick<Callers, 'tokenOf'>, clock?: Clock) {
+    this.#clock = clock
     this.#store = store
     this.#callers = callers
   }
@@ -42,7 +45,7 @@ export class TokenRenewer {
   /** Records a use of the caller's token, and renews it if due. */
   touch({ authorization, peerName }: Caller): void {
     if (authorization === undefined || !/^bearer /i.test(authorization)) return
-    const now = Date.now()
+    const now = timeOfDay(this.#clock)
     if (now < (this.#renewAt.get(authorization) ?? 0)) return
     const token = this.#callers.tokenOf({ authorization })
     if (token === undefined) return
@@ -54,7 +57,7 @@ export class TokenRenewer {
     )
     if (isNew) return
     this.#renew(token.lease, token.expiresAtMs, { authorization, peerName }).catch(() =>
-      this.#setRenewAt(authorization, Date.now() + RETRY_MS),
+      this.#setRenewAt(authorization, timeOfDay(this.#clock) + RETRY_MS),
     )
   }
 
@@ -63,7 +66,7 @@ export class TokenRenewer {
     const renewal = { keys: [], leases, consistency: 'linearizable', revision: 0 } as const
     const [status] = (await this.#store.read(renewal, caller)).rest?.leases ?? []
     // An expired token without a lease must not be revived.
-    if ((status?.ttlMs ?? 0) > 0 || Date.now() >= expiresAtMs) return
+    if ((status?.ttlMs ?? 0) > 0 || timeOfDay(this.#clock) >= expiresAtMs) return
     await this.#store.write({ type: 'grantLease', lease, ttlMs: RENEWABLE_TOKEN_TTL_MS }, caller)
   }
 

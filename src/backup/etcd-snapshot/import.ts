@@ -17,6 +17,7 @@ import type { SnapshotRow } from '../../storage/snapshot/chunk.ts'
 import type { LevelStateStore } from '../../storage/state/level-state-store.ts'
 import { Access, type StoredPermission } from './format.ts'
 import type { EtcdChange, EtcdSnapshot, ProgressCallback } from './reader.ts'
+import { NO_TOKENS } from '../../kv/access/tokens.ts'
 
 const BATCH_BYTES = 4 * 1024 * 1024
 
@@ -65,7 +66,8 @@ export async function importSnapshot(
     lastRow: rows,
     rows,
     historyBytes: bytes,
-    featureLevel: Level.EtcdRules,
+    // A cluster that has a password below that level accepts tokens of the old kind.
+    featureLevel: accessControl.hasPasswords ? Level.SignedTokens : Level.EtcdRules,
     accessControl,
     archiveAndStandby: { ...EMPTY_META.archiveAndStandby, sparseUpTo: snapshot.sparseUpTo },
   })
@@ -130,6 +132,8 @@ export async function importAccessControl(
   const password = rootPassword === undefined ? NO_BYTES : await hashPassword(rootPassword, sha256)
   const accessControl = new AccessControl({
     enabled: authEnabled,
+    // This changes the checksum, so the log cannot match that of a member that an older release has restored.
+    ...(password.length > 0 && { tokens: NO_TOKENS }),
     changes: Math.max(0, authRevision - 1),
     users: users.map(({ name, roles }) => ({ name, roles, password: name === ROOT ? password : NO_BYTES })),
     roles: roles

@@ -10,6 +10,7 @@ import { type CallerIdentity, nameOf, unauthenticated, bindingsOf } from './iden
 import { KeyRangeSet } from './key-ranges.ts'
 import type { RequiredPermissions } from './permissions.ts'
 import { bindingId } from './issuers.ts'
+import type { TokenKey } from '../../wire/token-table.ts'
 
 /** The name of the user, and of the role, with all permissions. */
 export const ROOT = 'root'
@@ -41,6 +42,8 @@ export class AccessControl {
   readonly isSorted: boolean
   #encoded: Uint8Array | undefined
   #checksum: number | undefined
+  #revoked: ReadonlySet<string> | undefined
+  #tokenKeys: ReadonlyMap<string, TokenKey> | undefined
   readonly #permissionCache = new Map<string, UserPermissions | undefined>()
 
   /**
@@ -80,6 +83,23 @@ export class AccessControl {
   /** The quotas and rate limits. They apply whether or not access control is on. */
   get limits(): Limits {
     return this.table.limits ?? NO_LIMITS
+  }
+
+  /** Grows with every change. */
+  get version(): number {
+    return this.table.changes + (this.table.tokens?.changes ?? 0)
+  }
+
+  get hasPasswords(): boolean {
+    return this.table.users.some(({ password }) => password.length > 0)
+  }
+
+  tokenKey(id: string): TokenKey | undefined {
+    return (this.#tokenKeys ??= new Map(this.table.tokens?.keys.map((key) => [key.id, key]))).get(id)
+  }
+
+  isRevoked(tokenId: string): boolean {
+    return (this.#revoked ??= new Set(this.table.tokens?.revocations.map(({ id }) => id))).has(tokenId)
   }
 
   user(name: string): User | undefined {
@@ -134,9 +154,14 @@ export class AccessControl {
     return granted?.isRoot === false ? granted[access] : undefined
   }
 
-  /** All users and roles, without passwords. */
+  /** All users and roles, without passwords and revocations. */
   get redacted(): AccessTable {
-    return { ...this.table, users: this.table.users.map((user) => ({ ...user, password: NO_BYTES })) }
+    const { tokens, users } = this.table
+    return {
+      ...this.table,
+      users: users.map((user) => ({ ...user, password: NO_BYTES })),
+      ...(tokens && { tokens: { ...tokens, revocations: [] } }),
+    }
   }
 
   /** One user and their roles, without the password. */
@@ -144,7 +169,7 @@ export class AccessControl {
     const own = typeof identity === 'string' ? this.rolesOf(identity) : undefined
     const users = own === undefined ? [] : [{ name: nameOf(identity)!, password: NO_BYTES, roles: own }]
     const roles = this.table.roles.filter(({ name }) => users[0]?.roles.includes(name))
-    return { ...this.table, users, roles, limits: undefined, issuers: undefined }
+    return { ...this.table, users, roles, limits: undefined, issuers: undefined, tokens: undefined }
   }
 
   #permissionsOf(name: string): UserPermissions | undefined {

@@ -13,6 +13,7 @@ import { type ErrorDetail, invalid, refusalFor } from '../../wire/error-detail.t
 import type { ErrorReason } from '../../errors.ts'
 import { AccessControl, type Named, positionOf, ROOT } from './access-control.ts'
 import { ISSUER_ACTIONS, issuerOfName, issuersAfter } from './issuers.ts'
+import { tokenTable } from '../../wire/token-table.ts'
 
 /** The maximum total size of all users and roles, in bytes. Every checkpoint writes them. */
 export const MAX_ACCESS_CONTROL_BYTES = 256 * 1024
@@ -76,7 +77,9 @@ export function withRootPassword(accessControl: AccessControl, password: Uint8Ar
 
 function successorOf(previous: AccessControl, table: AccessTable): AccessControl | ErrorDetail {
   const next = new AccessControl({ ...table, changes: previous.table.changes + 1 }, previous)
-  if (next.size <= MAX_ACCESS_CONTROL_BYTES) return next
+  // Keys and revocations have limits of their own.
+  const tokenBytes = table.tokens ? tokenTable.size(7, table.tokens, true) : 0
+  if (next.size - tokenBytes <= MAX_ACCESS_CONTROL_BYTES) return next
   const contents = table.limits === undefined ? 'users and roles' : 'users, roles and limits'
   return invalid(`the total size of all ${contents} cannot exceed ${MAX_ACCESS_CONTROL_BYTES} bytes`)
 }

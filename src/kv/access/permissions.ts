@@ -25,6 +25,16 @@ export function isOwnPassword(operation: Operation, user: CallerIdentity): boole
   return operation.type === 'rights' && operation.action === 'setPassword' && operation.user === user
 }
 
+/** True if the operation revokes one of the user's own tokens. */
+export function isOwnToken(operation: Operation, user: CallerIdentity): boolean {
+  return (
+    operation.type === 'rights' &&
+    operation.action === 'revokeToken' &&
+    operation.tokens !== undefined &&
+    operation.user === user
+  )
+}
+
 /**
  * The permissions that a write requires. Returning previous values also requires read permission.
  *

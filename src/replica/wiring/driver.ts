@@ -122,7 +122,9 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
   events.replaced.subscribe(() => watches.stateReplaced())
   events.peerConnected.subscribe(() => (clusterClock.isStampWanted = true))
   events.applied.subscribe(({ index, kind }) => {
-    if (kind === EntryKind.Time) parts.digests.add(index, state.machine.stateHash())
+    if (kind !== EntryKind.Time) return
+    parts.digests.add(index, state.machine.stateHash())
+    for (const listener of events.stamped.listeners) listener()
   })
   startUpkeep({ checkpointer, clock, driver, events, trimmer })
   return { driver, watches }

@@ -6,7 +6,7 @@ import type { AccessChange, User } from '../../wire/access-control.ts'
 import { type ErrorDetail, invalid, refusal } from '../../wire/error-detail.ts'
 import type { CallerIdentity } from '../../kv/access/identity.ts'
 
-// Without client certificates, an administrator can log in only with a password: a token is signed with the password's
+// Without client certificates, an administrator can log in only with a password: a token is tied to the password's
 // hash, and ends with it. Whether certificates are accepted is a setting of each node, so the state machine cannot
 // apply this rule. The leader does, before it appends the change.
 

@@ -97,6 +97,7 @@ export function successorOf(
   { clusterId, firstRevision, reached = 0, archiveFolder, rootPassword }: InheritOptions,
 ): Meta {
   const { applied, revision: lastRevision, lineage, featureLevel } = meta
+  const { issuers, tokens } = meta.accessControl.table
   const { archive, following, sparseUpTo } = meta.archiveAndStandby
   // Below this level, an older release must be able to restore the other members to an identical state.
   const hasIdentities = featureLevel >= Level.Identity
@@ -112,8 +113,11 @@ export function successorOf(
     applied: { ...applied, index: applied.index + INDEX_GAP },
     revision,
     lineage: new Lineage(extendAncestors(lineage, predecessors, { lastRevision, firstRevision: revision })),
-    // An archive can add issuers to a base backup from before their level.
-    featureLevel: Math.max(featureLevel, meta.accessControl.table.issuers ? Level.Issuers : Level.Lineage),
+    // An archive can add issuers and token keys to a base backup from before their level.
+    featureLevel: Math.max(
+      featureLevel,
+      tokens ? Level.SignedTokens : issuers ? Level.Issuers : Level.Lineage,
+    ),
     accessControl:
       rootPassword === undefined ? meta.accessControl : withRootPassword(meta.accessControl, rootPassword),
     archiveAndStandby: {

@@ -143,6 +143,7 @@ async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): 
     },
     // Maelstrom nodes have no addresses.
     address: { address: undefined, remember: async () => {} },
+    tokenKey: { read: async () => undefined, write: async () => {} },
     retire: async () => {},
     space: async () => AMPLE_SPACE,
     usage: async () => ({ logBytes: logStore.bytes, stateBytes: 0 }),

@@ -7,9 +7,10 @@ import type { UnaryCall } from '../../../src/rpc/unary-call.ts'
 import { Callers } from '../../../src/requests/callers.ts'
 import { tokenHandler } from '../../../src/api/balsa/token-service.ts'
 import { hashPassword } from '../../../src/wire/access-control.ts'
-import { tokenFor, verifyToken } from '../../../src/wire/token.ts'
+import { oldToken, type TokenClaims } from '../../../src/wire/token.ts'
 import { type ErrorDetail, refusal } from '../../../src/wire/error-detail.ts'
 import { issueTokenRequest, issueTokenResponse } from '../../../src/wire/unary/access-control.ts'
+import { systemClock } from '../../../src/clock.ts'
 
 const HOUR = 3600
 
@@ -36,7 +37,10 @@ class Issuer {
         respond: (response) => resolve(issueTokenResponse.decode(concatParts(response))),
         fail: ({ details }) => resolve(details ?? ''),
       }
-      tokenHandler(this, new Callers(this), () => {})(call as UnaryCall)
+      const signer = { issue: async (claims: TokenClaims, hash: Uint8Array) => oldToken(claims, hash) }
+      tokenHandler({ replica: this, callers: new Callers(this), signer, clock: systemClock() }, () => {})(
+        call as UnaryCall,
+      )
     })
   }
 
@@ -46,8 +50,9 @@ class Issuer {
     return typeof answer === 'string' ? answer : assert.fail('there is a token')
   }
 
-  userOf(token: string): ReturnType<typeof verifyToken> {
-    return verifyToken(token, (name) => this.accessControl.user(name)?.password, Date.now())
+  userOf(token: string): TokenClaims | 'wrong' {
+    const found = new Callers(this).tokenOf({ authorization: `Bearer ${token}` })
+    return found ? { name: found.name, expiresAtMs: found.expiresAtMs } : 'wrong'
   }
 }
 
@@ -76,7 +81,7 @@ describe('a token request', () => {
     const stored = Buffer.alloc(50, 1)
     const issuer = new Issuer(accessControlOf({ web: stored }))
     const endMs = (Math.floor(Date.now() / 1000) + HOUR) * 1000
-    const bearer = { authorization: `Bearer ${tokenFor('web', stored, endMs)}` }
+    const bearer = { authorization: `Bearer ${oldToken({ name: 'web', expiresAtMs: endMs }, stored)}` }
     assert.equal(((await issuer.issue(bearer)) as { expiresAtMs: number }).expiresAtMs, endMs)
   })
 

@@ -4,8 +4,8 @@ import { authMethods } from '../../../src/api/etcd/admin/auth.ts'
 import { errors } from '../../../src/api/etcd/errors.ts'
 import type { EtcdNode } from '../../../src/api/etcd/node.ts'
 import { AccessControl } from '../../../src/kv/access/access-control.ts'
-import type { Callers } from '../../../src/requests/callers.ts'
-import { verifyToken } from '../../../src/wire/token.ts'
+
+type Callers = Parameters<typeof authMethods>[1]
 
 function accessControlWith(password: string): AccessControl {
   const ann = { name: 'ann', password: Buffer.from(password), roles: [] }
@@ -16,6 +16,7 @@ describe("users of etcd's API", () => {
   it('get a token tied to the password they presented, even if it changes concurrently', async () => {
     const machine = { accessControl: accessControlWith('old') }
     const callers = {
+      issue: async (_claims: object, hash: Buffer) => `tied to ${hash.toString()}`,
       userWith() {
         machine.accessControl = accessControlWith('new')
         return Promise.resolve('ann')
@@ -26,10 +27,7 @@ describe("users of etcd's API", () => {
     const { token } = (await Authenticate!({ name: 'ann', password: 'p' } as never, {}, 0)) as {
       token: string
     }
-    const userWith = (password: string): unknown =>
-      verifyToken(token, () => Buffer.from(password), Date.now())
-    assert.equal(userWith('new'), 'wrong')
-    assert.notEqual(userWith('old'), 'wrong')
+    assert.equal(token, 'tied to old')
   })
 
   it('may see their own roles', async () => {

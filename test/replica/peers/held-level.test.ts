@@ -75,6 +75,7 @@ describe('--max-feature-level', () => {
       Counters: [['incr', 'hits']],
       Issuers: [['issuer', 'rm', 'sso']],
       IdleSessions: [],
+      SignedTokens: [['auth', 'refuse-old-tokens']],
       Bounds: [
         ['incr', 'seats', '--max', '5'],
         ['transaction', '{"if":[{"key":"seats","value":0}]}'],

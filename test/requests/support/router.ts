@@ -16,6 +16,7 @@ import { ReplicaEvents } from '../../../src/replica/events.ts'
 import { RateLimiter } from '../../../src/requests/rate-limits/limiter.ts'
 import { unaryRoutes } from '../../../src/api/balsa/unary-service.ts'
 import type { UnaryHandler } from '../../../src/rpc/unary-call.ts'
+import type { StateMachine } from '../../../src/kv/types.ts'
 
 export const LIMITS = { maxKeyBytes: 100, maxValueBytes: 1 << 20, maxRequestBytes: 1 << 21 }
 
@@ -52,6 +53,7 @@ export function hostOf(
   const { channels = { to: () => assert.fail('there is no other node') } } = deps
   const replica = {
     store: deps.store as Store,
+    machine: {} as StateMachine,
     applied: deps.applied ?? new TestLog(),
     cluster: { clusterId: CLUSTER, ancestors: deps.ancestors ?? [] },
     memberChanges: { clientAddresses: () => [] } as unknown as ExchangeHost['replica']['memberChanges'],

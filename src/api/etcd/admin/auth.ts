@@ -3,8 +3,13 @@ import { Level } from '../../../kv/feature-level.ts'
 import { ADMIN_ONLY, ANY_USER } from '../../../kv/access/permissions.ts'
 import { ROOT } from '../../../kv/access/access-control.ts'
 import { NO_BYTES } from '../../../wire/protobuf.ts'
-import type { Permission, AccessChange, AccessTable } from '../../../wire/access-control.ts'
-import { RENEWABLE_TOKEN_TTL_MS, tokenFor } from '../../../wire/token.ts'
+import {
+  type Permission,
+  type AccessChange,
+  type AccessTable,
+  NO_CHANGE,
+} from '../../../wire/access-control.ts'
+import { RENEWABLE_TOKEN_TTL_MS } from '../../../wire/token.ts'
 import { errors } from '../errors.ts'
 import { hasCredentials } from '../store.ts'
 import type { EtcdRange } from '../messages.ts'
@@ -12,6 +17,8 @@ import type { EtcdNode } from '../node.ts'
 import { keyRangeOf } from '../kv/ranges.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
 import type { MethodHandler } from '../calls.ts'
+import type { TokenSigner } from '../../../requests/tokens/signer.ts'
+import { timeOfDay } from '../../../clock.ts'
 
 /** Values of the `Permission.Type` enum. */
 const READ = 0
@@ -26,18 +33,10 @@ interface NamedRequest {
   readonly name: string
 }
 
-const NO_CHANGE: AccessChange = Object.freeze({
-  action: '',
-  user: '',
-  role: '',
-  password: NO_BYTES,
-  permission: null,
-})
-
 /** The unary methods of `etcdserverpb.Auth`. They manage Balsa's own users and roles. */
 export function authMethods(
   node: EtcdNode,
-  callers: Pick<Callers, 'hash' | 'userOf' | 'userWith'>,
+  callers: Pick<Callers, 'hash' | 'userOf' | 'userWith'> & Pick<TokenSigner, 'issue'>,
 ): Readonly<Record<string, MethodHandler>> {
   const { store } = node
 
@@ -88,10 +87,10 @@ export function authMethods(
       if ((await callers.userWith({ name, password })) !== name || stored === undefined)
         throw errors.authFailed
       const isRenewable = node.replica.machine.featureLevel >= Level.EtcdRules
-      return {
-        header: node.header(),
-        token: tokenFor(name, stored, Date.now() + RENEWABLE_TOKEN_TTL_MS, isRenewable),
-      }
+      const expiresAtMs = timeOfDay(node.clock) + RENEWABLE_TOKEN_TTL_MS
+      const token = await callers.issue({ name, expiresAtMs, isRenewable }, stored)
+      if (typeof token !== 'string') throw errors.noLeader
+      return { header: node.header(), token }
     },
     UserAdd: (request: NamedRequest & { readonly password: string }, caller) =>
       setPassword('addUser', request, caller),

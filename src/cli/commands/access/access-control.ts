@@ -3,7 +3,6 @@ import type { AccessControl, AccessControlChange, RolePermission } from '../../.
 import type { Range } from '../../../client/scan.ts'
 import { PermissionDeniedError } from '../../../errors.ts'
 import { type CliContext, type Invocation, write } from '../../context.ts'
-import { durationOption } from '../../input/option-values.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
 import { readNewPassword } from '../../input/password-input.ts'
@@ -12,6 +11,7 @@ import { createColors } from '../../output/terminal.ts'
 import { decode, display } from '../../input/values.ts'
 import { warn } from '../../mistakes.ts'
 import { formatTable } from '../../output/columns.ts'
+import { addRevokeToken, addToken, addTokenKeys } from './tokens.ts'
 
 const NOTATION = 'utf8'
 
@@ -35,8 +35,15 @@ export function addAuth(program: Command, invocation: Invocation): void {
   const status = auth.command('status').description('show whether access control is on')
   status.action(() =>
     withClient(status, invocation, async (call) => {
-      const enabled = await isAuthEnabled(call)
-      await printResult(call, { enabled }, `access control is ${enabled ? 'on' : 'off'}`)
+      const { enabled, tokens } = await authStatus(call)
+      const oldTokens = tokens?.oldTokens
+      const lines = [`access control is ${enabled ? 'on' : 'off'}`]
+      if (oldTokens?.accepted)
+        lines.push(
+          `tokens of the old kind, which a backup can forge, are accepted until ${new Date(oldTokens.untilMs).toISOString()}`,
+          'to end that now, run `balsa auth refuse-old-tokens`',
+        )
+      await printResult(call, { enabled, ...(oldTokens && { oldTokens }) }, lines.join('\n'))
       return ExitCode.Ok
     }),
   )
@@ -49,14 +56,18 @@ export function addAuth(program: Command, invocation: Invocation): void {
     if (action === 'enable') command.option('--force', FORCE_HELP)
     setChangeAction(command, invocation, (_args, { force }) => ({ action, ...(force && { force }) }))
   }
+  addTokenKeys(auth, invocation)
 }
 
 /** Only root may read the setting, but a refusal also shows that access control is on. */
-async function isAuthEnabled({ client, options: { timeoutMs, signal } }: Call): Promise<boolean> {
+async function authStatus({
+  client,
+  options: { timeoutMs, signal },
+}: Call): Promise<Pick<AccessControl, 'enabled' | 'tokens'>> {
   try {
-    return (await client.rights({ timeoutMs, signal })).enabled
+    return await client.accessControl({ tokens: true, timeoutMs, signal })
   } catch (error) {
-    if (error instanceof PermissionDeniedError) return true
+    if (error instanceof PermissionDeniedError) return { enabled: true }
     throw error
   }
 }
@@ -109,6 +120,7 @@ export function addUser(program: Command, invocation: Invocation): void {
     ([name = ''], { force }) => ({ action: 'deleteUser', user: name, ...(force && { force }) }),
   )
   addToken(user, invocation)
+  addRevokeToken(user, invocation)
   for (const [name, action, description] of [
     ['grant', 'grantRole', 'grant a role to a user; the "root" role allows everything'],
     ['revoke', 'revokeRole', 'revoke a role from a user'],
@@ -288,19 +300,4 @@ function formatKeyRange({ from, to }: RolePermission, prefixMark = '…'): strin
     to.at(-1) === last + 1 &&
     Buffer.compare(from.subarray(0, -1), to.subarray(0, -1)) === 0
   return isPrefix ? text(from) + prefixMark : `from ${text(from)} to ${text(to)}`
-}
-
-/** `balsa user token`: prints only the token, so that scripts can use the output directly. */
-function addToken(user: Command, invocation: Invocation): void {
-  const command = user
-    .command('token')
-    .description('issue a temporary token for logging in without a password')
-    .addOption(durationOption('--ttl <duration>', 'token lifetime, up to 30d (default: 12h)', 30))
-  command.action(({ ttl: ttlMs }: { readonly ttl?: number }) =>
-    withClient(command, invocation, async (call) => {
-      const issued = await call.client.issueToken({ ttlMs, timeoutMs: call.options.timeoutMs })
-      await printResult(call, issued, issued.token)
-      return ExitCode.Ok
-    }),
-  )
 }

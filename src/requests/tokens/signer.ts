@@ -1,0 +1,168 @@
+import type { Logger } from 'pino'
+import { type Clock, sleep, timeOfDay } from '../../clock.ts'
+import { ROOT } from '../../kv/access/access-control.ts'
+import { isExpiryDue } from '../../kv/access/tokens.ts'
+import { Level } from '../../kv/feature-level.ts'
+import type { Members } from '../../replica/membership/members.ts'
+import type { Replica } from '../../replica/replica.ts'
+import type { DataDirectory } from '../../storage/data-directory.ts'
+import { NO_CHANGE } from '../../wire/access-control.ts'
+import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
+import { NO_BYTES } from '../../wire/protobuf.ts'
+import { changeRightsMethod } from '../../wire/services.ts'
+import type { TokenChange } from '../../wire/token-table.ts'
+import {
+  ID_BYTES,
+  KEY_BYTES,
+  MAX_TOKEN_IDS,
+  oldToken,
+  signedToken,
+  type SigningKey,
+  signingKeyOf,
+  type TokenClaims,
+  type TokenOrigin,
+} from '../../wire/token.ts'
+import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
+import type { PeerChannels } from '../peer-channels.ts'
+
+/** A login waits this long for the node's key to be registered, which may take an election. */
+const WAIT_MS = 5000
+const POLL_MS = 10
+
+const REQUEST_TIMEOUT_MS = 2000
+const RETRY_MS = 250
+
+export interface TokenSignerDeps {
+  readonly replica: Replica
+  readonly members: Pick<Members, 'self' | 'ids'>
+  readonly file: DataDirectory['tokenKey']
+  readonly channels: Pick<PeerChannels, 'invoke'>
+  readonly clock: Clock
+  readonly logger: Logger
+}
+
+/** Issues tokens with this node's private key, and keeps the cluster's list of public keys current. */
+export class TokenSigner {
+  readonly #deps: TokenSignerDeps
+  #key: SigningKey | undefined
+  /**
+   * True from the creation of the key until it is seen in the state. No other key is ever registered: one from the file
+   * that the cluster does not know may have been withdrawn long ago.
+   */
+  #isNew = false
+  #isRegistering = false
+
+  constructor(deps: TokenSignerDeps) {
+    this.#deps = deps
+  }
+
+  /**
+   * Needs neither a write nor a leader once the key is registered.
+   *
+   * @param passwordHash the one that the caller was authenticated against
+   * @param parent the token that the caller logged in with, if any
+   */
+  async issue(
+    claims: TokenClaims,
+    passwordHash: Uint8Array,
+    parent?: TokenOrigin,
+  ): Promise<string | ErrorDetail> {
+    const { clock, replica } = this.#deps
+    if (replica.machine.featureLevel < Level.SignedTokens) return oldToken(claims, passwordHash)
+    const deadline = clock.now() + WAIT_MS
+    while (!this.#hasActiveKey()) {
+      if (clock.now() >= deadline || replica.isStopping)
+        return refusal('UNAVAILABLE', 'this node cannot issue tokens until a leader has registered its key')
+      this.#startRegistration()
+      await sleep(clock, POLL_MS)
+    }
+    const { id, privateKey } = this.#key!
+    const { ids = [], keys = [] } = parent ?? {}
+    const { applied, lineage } = replica.machine
+    const origin = {
+      ids:
+        ids.length < MAX_TOKEN_IDS
+          ? [Buffer.from(replica.randomBytes(ID_BYTES)).toString('hex'), ...ids]
+          : ids,
+      keys: [...new Set([id, ...keys])],
+      cluster: lineage.identity?.subarray(0, ID_BYTES) ?? NO_BYTES,
+      index: applied.index,
+    }
+    return signedToken(claims, passwordHash, origin, privateKey)
+  }
+
+  /** Call periodically. Registers this node's key ahead of the first login, when there may be no leader. */
+  maintain(): void {
+    const { clock, replica } = this.#deps
+    const { accessControl, featureLevel } = replica.machine
+    if (featureLevel < Level.SignedTokens) return
+    if (accessControl.hasPasswords && !this.#hasActiveKey()) this.#startRegistration()
+    if (accessControl.table.tokens !== undefined && replica.status.role === 'leader')
+      clock.soon(() => this.#retireKeys())
+  }
+
+  #retireKeys(): void {
+    const { clock, members, replica } = this.#deps
+    const tokens = replica.accessControl.table.tokens!
+    for (const { id, node, retiredAtMs } of tokens.keys)
+      if (retiredAtMs === 0 && !members.ids.includes(node))
+        void this.#request('retireTokenKey', { keyId: id })
+    if (isExpiryDue(tokens, timeOfDay(clock))) void this.#request('expireTokenKeys', {})
+  }
+
+  #hasActiveKey(): boolean {
+    const registered = this.#key && this.#deps.replica.accessControl.tokenKey(this.#key.id)
+    if (registered !== undefined) this.#isNew = false
+    return registered?.retiredAtMs === 0
+  }
+
+  #startRegistration(): void {
+    if (this.#isRegistering) return
+    this.#isRegistering = true
+    this.#register()
+      .finally(() => (this.#isRegistering = false))
+      .catch(this.#deps.replica.events.onError)
+  }
+
+  async #register(): Promise<void> {
+    const { clock, file, members, replica } = this.#deps
+    const seed = await file.read()
+    this.#key ??= seed && signingKeyOf(seed)
+    while (!replica.isStopping && !this.#hasActiveKey()) {
+      // The entries that are still to be replayed may register the key from the file.
+      const { leader, notServing, toReplay } = replica.view()
+      if (leader !== undefined && notServing === undefined && toReplay === 0) {
+        if (!this.#isNew) await this.#createKey()
+        const { id, publicKey } = this.#key!
+        await this.#request('addTokenKey', {
+          key: { id, node: members.self, publicKey, retiredAtMs: 0, isWithdrawn: false },
+        })
+      }
+      if (!this.#hasActiveKey()) await sleep(clock, RETRY_MS)
+    }
+  }
+
+  async #createKey(): Promise<void> {
+    const { file, logger, replica } = this.#deps
+    const seed = replica.randomBytes(KEY_BYTES)
+    await file.write(seed).catch((error: unknown) => {
+      logger.warn({ err: error }, 'cannot save the key that signs tokens: the next start creates another one')
+    })
+    this.#key = signingKeyOf(seed)
+    this.#isNew = true
+  }
+
+  /** Ignores failures: a change is requested again for as long as the state lacks it. */
+  async #request(action: string, details: Omit<TokenChange, 'atMs'>): Promise<void> {
+    const { channels, clock, members, replica } = this.#deps
+    const { leader = members.self } = replica.status
+    const change = { ...NO_CHANGE, action, tokens: { ...details, atMs: Math.floor(timeOfDay(clock)) } }
+    if (leader === members.self || replica.isStopping) {
+      const command = commandOf(NO_SESSION, { type: 'rights', ...change })
+      await new Promise((resolve) =>
+        replica.store.write(command, { user: ROOT, succeed: resolve, fail: resolve }),
+      )
+    } else
+      await channels.invoke(changeRightsMethod, change, leader, REQUEST_TIMEOUT_MS).catch(() => undefined)
+  }
+}
