@@ -60,16 +60,14 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
     try {
       const unknown = callerOf(request, response, span)
       const { account, user, ...ticket } = await deps.admission.admit(unknown, CLASSES[name as keyof Api], 0)
-      const caller = { ...unknown, user }
-      const { servingGuard, accessControl } = deps.replica
-      // Without the cluster's data, a node cannot even determine whether a login is required.
-      const refusal =
-        (await ticket.refusal) ??
-        servingGuard.refusal ??
-        (PUBLIC_METHODS.has(name) ? undefined : accessControl.refusalOf(caller.user, ANY_USER))
+      const refusal = await ticket.refusal
       if (refusal !== undefined) throw toError(refusal, { write: false })
+      checkLogin(deps, name, user)
       const body = await readJson(request, maxBytes, account)
       if (VALUE_READS.has(name)) await admit(deps.budget, response)
+      // The client decides how long its body takes, and may have lost access in the meantime.
+      const caller = { ...unknown, user: await deps.admission.callers.userOf(unknown) }
+      checkLogin(deps, name, caller.user)
       const sentBytes = send(response, 200, await method(body, caller))
       deps.budget.hold(response, sentBytes)
       account?.bytes.take(sentBytes)
@@ -81,6 +79,14 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
       fail(response, error instanceof BalsaError ? error : { code: 'INTERNAL', message: INTERNAL_MESSAGE })
     }
   }
+}
+
+function checkLogin({ replica }: ConsoleDeps, method: string, user: ConsoleCaller['user']): void {
+  // Without the cluster's data, a node cannot even determine whether a login is required.
+  const refusal =
+    replica.servingGuard.refusal ??
+    (PUBLIC_METHODS.has(method) ? undefined : replica.accessControl.refusalOf(user, ANY_USER))
+  if (refusal !== undefined) throw toError(refusal, { write: false })
 }
 
 /** Waits for room in the budget, and keeps it until the response closes. All browsers count as one connection. */

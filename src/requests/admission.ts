@@ -31,7 +31,7 @@ export interface Ticket {
  *
  * A single call passes `admit`. A stream of batches gets one ticket per frame. Either way, `charge` decides.
  *
- * A ticket's user selects the account, and serves the calls that bypass the router, such as watches. The user as whom a
+ * A ticket's user selects the account, and serves the calls that bypass the router, such as the console's. The user as whom a
  * request runs is set only by the router, at each attempt.
  */
 export class Admission {

@@ -57,7 +57,7 @@ export interface ForwarderDeps {
 
 /**
  * Forwards requests to the leader on behalf of their callers. Commands share one stream. Everything else uses unary
- * calls, as do commands for a leader on an older release.
+ * calls, as do a node's own commands, and those for a leader on an older release.
  */
 export class Forwarder {
   readonly #deps: ForwarderDeps
@@ -73,7 +73,9 @@ export class Forwarder {
   forward(request: Request, leader: NodeId): void {
     try {
       const isShared =
-        request.method.kind === 'command' && this.#deps.replica.peerHas(leader, FORWARD_FEATURE)
+        request.method.kind === 'command' &&
+        request.caller.isNode !== true &&
+        this.#deps.replica.peerHas(leader, FORWARD_FEATURE)
       const command = isShared ? encodeCommand(request.body as Command) : undefined
       if (command === undefined || command.length > FRAME_BYTES) return this.#call(request, leader)
       let stream = this.#streams.get(leader)
@@ -126,7 +128,7 @@ export class Forwarder {
     }
     const bytes = responder.call?.request ?? method.request.encode(request.body)
     const timeoutMs = roundUpTimeout((caller.deadline ?? Infinity) - Date.now())
-    const headers = callerHeaders(caller, request.trace)
+    const headers = caller.isNode === true ? [] : callerHeaders(caller, request.trace)
     const call = this.#deps.channels.to(leader).call(method.path, bytes, timeoutMs, listener, headers)
     caller.onCancel?.(() => {
       if (!isWaiting) return

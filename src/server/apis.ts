@@ -48,6 +48,7 @@ import { memoryLedgerOf } from './memory-ledger.ts'
 import { EtcdSnapshotWriter } from '../backup/etcd-snapshot/writer.ts'
 import { type ErrorHandler, guarded } from '../error-handler.ts'
 import type { Logger } from 'pino'
+import type { CallGuards } from '../requests/call-guard.ts'
 import type { Callers } from '../requests/callers.ts'
 import { explainTokenAtLeader, localIssuerKeys } from '../api/balsa/issuer-methods.ts'
 import type { ExternalTokens } from '../requests/issuers/external-tokens.ts'
@@ -79,6 +80,7 @@ interface ApiDeps extends Pick<FeatureDeps, 'author' | 'channels' | 'config' | '
   readonly signer: TokenSigner
   readonly admission: Admission
   readonly externalTokens: ExternalTokens
+  readonly guards: CallGuards
   readonly budget: ResponseBudget
   readonly observer: RequestObserver
   readonly router: Router
@@ -172,7 +174,7 @@ function balsaApis(
   deps: ApiDeps,
   { atLeader, clients, exchanges, recorder, status }: BalsaParts,
 ): Record<'forClients' | 'forPeers', Api<AcceptedStream>> {
-  const { admission, author, callers, channels, config, observer, replica, router } = deps
+  const { admission, author, callers, channels, config, guards, observer, replica, router } = deps
   const { id } = config
   const { Backup, StateDigests, Status } = clusterMethods()
   const shared: [string, UnaryRoute][] = [
@@ -198,7 +200,7 @@ function balsaApis(
   ]
   const watch = watchHandler({
     admission,
-    callers,
+    guards,
     watches: replica.watches,
     limits: config,
     cluster: () => replica.cluster,
@@ -212,7 +214,7 @@ function balsaApis(
     [
       [kvMethods.Exchange.path, exchanges.handle],
       [kvMethods.Watch.path, watch],
-      ...handlersOf({ Backup }, { Backup: backupHandler({ admission, author, channels, clock, replica }) }),
+      ...handlersOf({ Backup }, { Backup: backupHandler({ author, channels, clock, guards, replica }) }),
     ],
   )
   const forPeers = balsaApi(
@@ -253,6 +255,7 @@ function etcdApi(
     replica,
     router,
     signer: deps.signer,
+    guards: deps.guards,
     id: config.id,
     clusterId: deps.author.clusterId,
     atLeader,

@@ -4,6 +4,7 @@ import type { LoadedReplica } from '../replica/loading.ts'
 import { Replica } from '../replica/replica.ts'
 import type { ReplicaDeps } from '../replica/wiring/parts.ts'
 import { Admission } from '../requests/admission.ts'
+import { CallGuards } from '../requests/call-guard.ts'
 import { Callers } from '../requests/callers.ts'
 import { type PeerChannel, PeerChannels } from '../requests/peer-channels.ts'
 import { RateLimiter } from '../requests/rate-limits/limiter.ts'
@@ -64,6 +65,7 @@ interface RequestPath {
   readonly admission: Admission
   readonly callers: Callers
   readonly externalTokens: ExternalTokens
+  readonly guards: CallGuards
   readonly router: Router
   readonly budget: ResponseBudget
   readonly observer: RequestObserver
@@ -91,7 +93,7 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
   const core = wireReplica(config, loaded, env)
   const requests = wireRequests(config, core, wireExternalTokens(loaded, core, env), env)
   const { channels, replica, transport } = core
-  const { admission, budget, callers, observer, router } = requests
+  const { admission, budget, callers, guards, observer, router } = requests
   const { archiveIo, clock, logger, openSource, tracer } = env
   const author = { clusterId, clusterName, nodeId: config.id, version: env.version }
   const features = featuresOf({
@@ -128,6 +130,7 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
     callers,
     channels,
     config,
+    guards,
     loaded,
     observer,
     replica,
@@ -272,7 +275,9 @@ function wireRequests(
   })
   const callers = new (instruments?.Callers ?? Callers)(replica, undefined, externalTokens, clock)
   const admission = new Admission(callers, new RateLimiter({ replica, clock, logger }))
+  const keySets = externalTokens.keySets.bind(externalTokens)
+  const guards = new CallGuards({ replica, callers, keySets, clock, scheduler: env.scheduler })
   const budget = instruments?.budget ?? new ResponseBudget(clock, env.backlog)
   const router = new Router({ replica, callers, channels, observer, clock, budget, onError: env.onError })
-  return { admission, budget, callers, externalTokens, observer, router }
+  return { admission, budget, callers, externalTokens, guards, observer, router }
 }

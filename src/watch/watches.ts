@@ -55,10 +55,21 @@ export interface WatchesDeps {
   readonly onError?: ErrorHandler | undefined
 }
 
+/** Decides whether a watcher's credentials still hold. See `CallGuard`. */
+export interface WatchGuard {
+  /** The caller's identity. It is current while `allows` returns true. */
+  readonly user: CallerIdentity
+  /** Set once the call must end. */
+  readonly refusal: ErrorDetail | undefined
+  /** True if the client may have newer credentials than those that were refused. */
+  readonly mayReconnect: boolean
+  allows(): boolean
+}
+
 /** The output stream to a watcher. */
 export interface WatchSink<Message = Uint8Array> {
-  /** The watching user, as identified by this node. See `Reply`. */
-  readonly user: CallerIdentity
+  /** Default: the watch is anonymous. */
+  readonly guard?: WatchGuard
   /** The connection whose quota the watch counts against. */
   readonly connection?: unknown
   /** True if the client has too much unread data. Sending then pauses. */
@@ -72,7 +83,7 @@ export interface WatchSink<Message = Uint8Array> {
 
 interface Watcher extends PassMember {
   readonly sink: WatchSink<unknown>
-  /** Undefined until it is assigned to a pass, and while it waits for its client or for memory. */
+  /** Undefined until it is assigned to a pass, and while it waits for its client, its guard or memory. */
   pass: Pass<Watcher> | undefined
   /** The position of the next change to send, while it is not in a pass. */
   from: WatchPosition
@@ -100,6 +111,8 @@ export interface OpenWatch {
   readonly isLive: boolean
   /** Call when the client has read some data. */
   drained(): void
+  /** Call when the guard has made a decision. */
+  recheck(): void
   /** Call when the client is gone. */
   close(): void
 }
@@ -251,6 +264,9 @@ export class Watches {
       pass === this.#live &&
       pass.sentUpTo >= this.#deps.state.machine.revision,
     drained: (watcher) => this.#drained(watcher),
+    recheck: (watcher) => {
+      if (this.#checkAccess(watcher)) this.#drained(watcher)
+    },
     close: (watcher) => this.#remove(watcher),
   }
 
@@ -263,8 +279,9 @@ export class Watches {
   #deliver(watcher: Watcher, messages: readonly unknown[] | undefined, delivery: Delivery): void {
     const { sink } = watcher
     const { from, upTo } = delivery
-    if (!this.#checkAccess(watcher)) return
-    if (sink.congested) return this.#stall(watcher, from)
+    const isAllowed = this.#checkAccess(watcher)
+    if (watcher.isClosed) return
+    if (!isAllowed || sink.congested) return this.#stall(watcher, from)
     if (messages === undefined) {
       this.#stall(watcher, from)
       return this.#budget.wait(watcher, delivery)
@@ -277,19 +294,25 @@ export class Watches {
   }
 
   /**
-   * Returns false if the watch is closed, or ends it and returns false if its user may not read its range. An
-   * anonymous watch that predates access control ends without an error, so that its client can reconnect with
-   * credentials.
+   * Returns true if messages may be sent now. Otherwise the watch is closed, waits for its guard, or is ended here.
+   * Clients take an error as final, so they get none if they should reconnect with newer credentials.
    */
   #checkAccess(watcher: Watcher): boolean {
-    const { accessControl } = this.#deps.state.machine
-    if (watcher.isClosed || watcher.accessControl === accessControl) return !watcher.isClosed
+    if (watcher.isClosed) return false
     const { request, sink, format } = watcher
-    const isNew = watcher.accessControl === undefined
-    watcher.accessControl = accessControl
-    const refusal = accessControl.refusalOf(sink.user, { read: [request], write: [] })
-    if (refusal === undefined) return true
-    if (isNew || sink.user !== undefined) sink.send(format.errorMessage(refusal))
+    const { guard } = sink
+    let refusal: ErrorDetail | undefined
+    if (guard === undefined || guard.allows()) {
+      const { accessControl } = this.#deps.state.machine
+      if (watcher.accessControl === accessControl) return true
+      watcher.accessControl = accessControl
+      refusal = accessControl.refusalOf(guard?.user, { read: [request], write: [] })
+      if (refusal === undefined) return true
+    } else {
+      refusal = guard.refusal
+      if (refusal === undefined) return false
+    }
+    if (guard?.mayReconnect !== true) sink.send(format.errorMessage(refusal))
     this.#end(watcher)
     return false
   }
@@ -301,7 +324,7 @@ export class Watches {
 
   #drained(watcher: Watcher): void {
     if (watcher.pass !== undefined || watcher.isClosed || this.#budget.isWaiting(watcher)) return
-    if (!watcher.sink.congested) this.#resume(watcher)
+    if (!watcher.sink.congested && this.#checkAccess(watcher)) this.#resume(watcher)
   }
 
   #resume(watcher: Watcher): void {
@@ -459,7 +482,7 @@ export class Watches {
           watcher.sink.send(watcher.format.errorMessage(lost))
           this.#end(watcher)
         }
-        yield this.#transfer(watcher, undefined)
+        yield this.#stall(watcher, pass.position)
       }
       return
     }
@@ -568,6 +591,7 @@ function sendAll(sink: WatchSink<unknown>, messages: readonly unknown[]): void {
 interface WatchControls {
   isLive(watcher: Watcher): boolean
   drained(watcher: Watcher): void
+  recheck(watcher: Watcher): void
   close(watcher: Watcher): void
 }
 
@@ -587,6 +611,10 @@ class WatchHandle implements OpenWatch {
 
   drained(): void {
     this.#controls.drained(this.#watcher)
+  }
+
+  recheck(): void {
+    this.#controls.recheck(this.#watcher)
   }
 
   close(): void {

@@ -15,6 +15,7 @@ import { STALL_MS } from '../../src/watch/budget.ts'
 import { Watches } from '../../src/watch/watches.ts'
 import { bytes, Replica } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
+import { guardsOf } from '../requests/support/router.ts'
 
 const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
 const KEYS = 'abcdefghijkl'
@@ -42,7 +43,7 @@ class Client {
       },
     } as unknown as WatcherDeps
     const request = { filters: [], start_revision: String(revision) } as unknown as WatchCreateRequest
-    this.#watcher = new Watcher(deps, '0', request, undefined, Infinity)
+    this.#watcher = new Watcher(deps, '0', request, guardsOf().open({}, 'watch'))
     const range = { from: bytes(from), to: to === undefined ? undefined : bytes(to) }
     this.#watcher.open(range, true, etcdEventFormat(node))
   }

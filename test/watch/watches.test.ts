@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import type { StateMachine } from '../../src/kv/types.ts'
 import type { EventFormat } from '../../src/watch/events.ts'
-import { type OpenWatch, PROGRESS_MS, Watches } from '../../src/watch/watches.ts'
+import { type OpenWatch, PROGRESS_MS, Watches, type WatchGuard } from '../../src/watch/watches.ts'
 import { type WatchRequest, watchResponse } from '../../src/wire/watch.ts'
 import { bytes, inherit, Replica } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
@@ -11,7 +11,7 @@ import { Scheduler } from '../../src/scheduler.ts'
 
 /** A watch client that records what it was sent, such as `2 a=1`, or `@3` for progress up to revision 3. */
 class Client {
-  user: string | undefined
+  guard?: WatchGuard
   readonly received: string[] = []
   last: Uint8Array | undefined
   congested = false
@@ -117,6 +117,23 @@ describe('watches', () => {
     setting.put('b', '4')
     assert.equal(setting.watches.size, 0)
     assert.deepEqual(some.client.take(), [])
+  })
+
+  it('hold events while their guard is undecided, and then lose none', async () => {
+    const setting = await Fixture.create()
+    const { client, open } = setting.watch()
+    await setting.clock.settle()
+    client.take()
+    let isDecided = false
+    client.guard = { user: undefined, refusal: undefined, mayReconnect: false, allows: () => isDecided }
+    setting.put('a', '1')
+    setting.put('a', '2')
+    await setting.clock.advance(2 * PROGRESS_MS)
+    assert.deepEqual(client.take(), [])
+    isDecided = true
+    open.recheck()
+    await setting.clock.settle()
+    assert.deepEqual(client.take(), ['2 a=1', '3 a=2', '@3'])
   })
 
   it('start in the past and continue with live events', async () => {
@@ -358,7 +375,7 @@ describe('watches', () => {
       },
       errorMessage: ({ code }) => code,
     })
-    const sink = { user: undefined, congested: false, send: (text: string) => news.push(text), end() {} }
+    const sink = { congested: false, send: (text: string) => news.push(text), end() {} }
     const watch = async (revision: number, beginsAnew: boolean): Promise<string | undefined> => {
       const request = { from: bytes(''), to: undefined, previous: true, revision }
       setting.watches.open(request, sink, form(beginsAnew))

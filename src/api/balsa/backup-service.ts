@@ -2,7 +2,7 @@ import type { Metadata, ServerWritableStream } from '@grpc/grpc-js'
 import type { Clock } from '../../clock.ts'
 import { BalsaError, DamagedDataError, UnavailableError, StopError } from '../../errors.ts'
 import type { NodeId } from '../../raft/types.ts'
-import { detailFrom, refusal } from '../../wire/error-detail.ts'
+import { detailFrom, refusal, toError } from '../../wire/error-detail.ts'
 import type { BackupHead, BackupResponse } from '../../wire/cluster.ts'
 import { kvMethods } from '../../wire/services.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
@@ -15,7 +15,7 @@ import type { Replica } from '../../replica/replica.ts'
 import { ROOT } from '../../kv/access/access-control.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
-import type { Admission } from '../../requests/admission.ts'
+import type { CallGuard, CallGuards } from '../../requests/call-guard.ts'
 import { status } from '../../rpc/status.ts'
 import type { CallStatus } from '../../rpc/trailers.ts'
 
@@ -43,7 +43,7 @@ export type BackupAuthor = Pick<BackupHead, 'clusterId' | 'clusterName' | 'nodeI
 
 export interface BackupHandlerDeps {
   readonly replica: Replica
-  readonly admission: Admission
+  readonly guards: CallGuards
   readonly channels: PeerChannels
   readonly author: BackupAuthor
   readonly clock: Clock
@@ -73,13 +73,10 @@ export function backupHandler(deps: BackupHandlerDeps): (call: Call) => void {
 }
 
 async function stream(call: Call, deps: BackupHandlerDeps): Promise<void> {
-  const { admission, author, clock, replica } = deps
-  const { user } = await admission.admit(call, 'bulk', 0)
-  const denied = replica.accessControl.refusalOf(user, ADMIN_ONLY)
-  if (denied !== undefined) {
-    call.emit('error', grpcError(denied))
-    return
-  }
+  const { author, clock, guards, replica } = deps
+  using guard = guards.open(call, 'backup', ADMIN_ONLY)
+  call.once('cancelled', () => guard.cancel())
+  await whenAllowed(guard)
   // Confirm immediately that this node is handling the backup, so that the client does not try another one in the
   // meantime.
   call.sendMetadata({ toHttp2Headers: () => ({}) } as Metadata)
@@ -90,12 +87,10 @@ async function stream(call: Call, deps: BackupHandlerDeps): Promise<void> {
     await send(
       call,
       { head: { ...author, clusterIdentity, meta: snapshot.meta.encoded, estimatedBytes } },
+      guard,
       clock,
     )
-    for await (const { bytes } of snapshot.chunks()) {
-      if (call.cancelled) break
-      await send(call, { chunk: bytes }, clock)
-    }
+    for await (const { bytes } of snapshot.chunks()) await send(call, { chunk: bytes }, guard, clock)
   } finally {
     await snapshot.close()
   }
@@ -123,14 +118,21 @@ async function currentRevision({ channels, replica }: BackupHandlerDeps): Promis
   return revision
 }
 
+/** Rejects if the caller has lost access or is gone. */
+async function whenAllowed(guard: CallGuard): Promise<void> {
+  const denied = await guard.decision()
+  if (denied !== undefined) throw toError(denied, { write: false })
+}
+
 /** Sends a message and resolves when the client is ready for the next one. */
-function send(call: Call, message: BackupResponse, clock: Clock): Promise<void> {
-  if (call.cancelled || call.write(message)) return Promise.resolve()
-  return new Promise((resolve, reject) => {
+async function send(call: Call, message: BackupResponse, guard: CallGuard, clock: Clock): Promise<void> {
+  await whenAllowed(guard)
+  if (call.write(message)) return
+  await new Promise<void>((resolve, reject) => {
     const cleanUp = (): void => {
       timer.cancel()
       call.off('drain', proceed)
-      call.off('cancelled', proceed)
+      guard.onDecision = undefined
     }
     const proceed = (): void => {
       cleanUp()
@@ -145,8 +147,11 @@ function send(call: Call, message: BackupResponse, clock: Clock): Promise<void> 
       )
     })
     call.on('drain', proceed)
-    call.on('cancelled', proceed)
+    guard.onDecision = () => {
+      if (guard.refusal !== undefined) proceed()
+    }
   })
+  await whenAllowed(guard)
 }
 
 function failureOf(error: unknown): CallStatus {

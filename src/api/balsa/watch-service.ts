@@ -8,14 +8,13 @@ import { WireError } from '../../wire/protobuf.ts'
 import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
 import type { ClusterIds } from '../../wire/types.ts'
 import { type WatchRequest, watchRequest, watchResponse } from '../../wire/watch.ts'
-import type { Callers } from '../../requests/callers.ts'
+import type { CallGuard, CallGuards } from '../../requests/call-guard.ts'
 import type { Admission } from '../../requests/admission.ts'
-import { type CallerIdentity, bindingsOf } from '../../kv/access/identity.ts'
 import { internalStatus } from '../../rpc/grpc-errors.ts'
 
 export interface WatchHandlerDeps {
   readonly watches: Watches
-  readonly callers: Pick<Callers, 'expiryOf'>
+  readonly guards: CallGuards
   readonly limits: RequestLimits
   readonly admission: Admission
   /** Returns the ids of this node's cluster. */
@@ -35,19 +34,18 @@ const MAX_UNSENT_BYTES = 1024 * 1024
 
 class WatchStream implements IncomingListener, WatchSink, WatchOutput {
   readonly isBuffering = false
+  readonly guard: CallGuard
   sentBytes = 0
   readonly #deps: WatchHandlerDeps
   readonly #client: IncomingStream
   #watch: OpenWatch | undefined
   #hasRequest = false
   #isClosed = false
-  /** When the client's token expires, in milliseconds since the Unix epoch. */
-  #expiresAtMs = Infinity
-  #user: CallerIdentity
 
   constructor(deps: WatchHandlerDeps, client: IncomingStream) {
     this.#deps = deps
     this.#client = client
+    this.guard = deps.guards.open(client, 'watch')
   }
 
   message(bytes: Uint8Array): void {
@@ -66,16 +64,17 @@ class WatchStream implements IncomingListener, WatchSink, WatchOutput {
   }
 
   async #open(request: WatchRequest): Promise<void> {
-    const { admission, callers, watches } = this.#deps
+    const { admission, watches } = this.#deps
     // Repeating the cluster ids keeps the client from taking this node for dead, and moving to another.
     const keepWaiting = (): boolean => !this.#isClosed && this.#sendClusterIds(request.clusterId)
     const ticket = admission.admit(this.#client, 'read', 0, keepWaiting)
-    this.#user = (ticket instanceof Promise ? await ticket : ticket).user
-    this.#expiresAtMs = callers.expiryOf(this.#client)
+    if (ticket instanceof Promise) await ticket
     if (this.#isClosed || !this.#sendClusterIds(request.clusterId)) return
     const error = watches.refusalOf(this.connection, request)
-    if (error === undefined) this.#watch = watches.open(request, this)
-    else {
+    if (error === undefined) {
+      this.#watch = watches.open(request, this)
+      this.guard.onDecision = () => this.#watch?.recheck()
+    } else {
       this.#client.send(WATCH_RESPONSE_FORMAT.errorMessage(error))
       this.#client.end()
     }
@@ -108,16 +107,10 @@ class WatchStream implements IncomingListener, WatchSink, WatchOutput {
   closed(): void {
     this.#isClosed = true
     this.#watch?.close()
+    this.guard.close()
   }
 
   // ---- sending to the client ----
-
-  /** An external identity follows its bindings, so that replacing one with another does not end the watch. */
-  get user(): CallerIdentity {
-    const isExternal = typeof this.#user === 'string' && bindingsOf(this.#user) !== undefined
-    const current = isExternal && this.#deps.admission.callers.userOf(this.#client)
-    return typeof current === 'string' ? current : this.#user
-  }
 
   get connection(): unknown {
     return this.#client.connection
@@ -142,13 +135,11 @@ class WatchStream implements IncomingListener, WatchSink, WatchOutput {
 
   send(message: Uint8Array): void {
     this.sentBytes += message.length
-    const isExpired = this.#expiresAtMs !== Infinity && Date.now() >= this.#expiresAtMs
-    // The client reconnects and then gets a token-expired error.
-    if (isExpired) this.#client.end()
-    else this.#client.send(message)
+    this.#client.send(message)
   }
 
   end(): void {
+    this.guard.close()
     this.#client.end()
   }
 

@@ -3,6 +3,7 @@ import { type Clock, sleep } from '../../clock.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { type RequiredPermissions, ANY_USER } from '../../kv/access/permissions.ts'
+import type { CallGuards } from '../../requests/call-guard.ts'
 import type { Callers } from '../../requests/callers.ts'
 import type { ResponseBudget } from '../../rpc/response-budget.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
@@ -41,6 +42,7 @@ export interface EtcdNodeDeps {
   /** The node's memory budget for large responses. */
   readonly budget: ResponseBudget
   readonly admission: Admission
+  readonly guards: CallGuards
 }
 
 /** A node as seen through the etcd API: its response headers, and the state that the services share. */

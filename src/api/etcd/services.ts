@@ -61,7 +61,7 @@ const CLASSES = Object.entries({
   ],
 }) as [CallClass, string[]][]
 
-type Users = Pick<TokenSigner, 'issue'> & Pick<Callers, 'hash' | 'userOf' | 'userWith' | 'expiryOf'>
+type Users = Pick<TokenSigner, 'issue'> & Pick<Callers, 'hash' | 'userOf' | 'userWith'>
 
 /** Creates all etcd API services (see docs/etcd.md), as a translation layer over Balsa's store. */
 export function etcdServices({
@@ -83,14 +83,13 @@ export function etcdServices({
     userWith: (login) => callers.userWith(login),
     issue: (claims, passwordHash) => signer.issue(claims, passwordHash),
     hash: (password) => callers.hash(password),
-    expiryOf: (caller, ifRenewed) => callers.expiryOf(caller, ifRenewed),
   }
   const node = new EtcdNode({ ...deps, callers: users, store })
   return {
     protos,
     node,
     unary: unaryRoutes(protos, node, users, tls),
-    streams: streamHandlers(protos, node, users, writeSnapshot),
+    streams: streamHandlers(protos, node, writeSnapshot),
     statusOf: () => statusOf(errors.tooManyRequests),
   }
 }
@@ -117,8 +116,8 @@ function unaryRoutes(
     'etcdserverpb.Cluster': clusterMethods(node, toEtcdMember),
     'etcdserverpb.Maintenance': maintenanceMethods(node),
     'etcdserverpb.Auth': authMethods(node, users),
-    'v3lockpb.Lock': lockMethods(node, users),
-    'v3electionpb.Election': electionMethods(node, users),
+    'v3lockpb.Lock': lockMethods(node),
+    'v3electionpb.Election': electionMethods(node),
   }
   const routes = new Map<string, UnaryRoute>()
   for (const [service, handlers] of Object.entries(methodsByService)) {
@@ -136,21 +135,20 @@ function unaryRoutes(
 function streamHandlers(
   protos: PackageDefinition,
   node: EtcdNode,
-  callers: Users,
   writeSnapshot: WriteSnapshot,
 ): EtcdServices['streams'] {
-  const { admission } = node.deps
+  const { admission, guards } = node.deps
   const watch = methodsOf(protos, 'etcdserverpb.Watch').Watch!
   const keepAlive = methodsOf(protos, 'etcdserverpb.Lease').LeaseKeepAlive!
   const observe = methodsOf(protos, 'v3electionpb.Election').Observe!
   const range = methodsOf(protos, 'etcdserverpb.KV').RangeStream!
   const snapshot = methodsOf(protos, 'etcdserverpb.Maintenance').Snapshot!
   const { scheduler } = node.replica
-  const watchDeps = { node, admission, callers, scheduler, method: watch, format: etcdEventFormat(node) }
+  const watchDeps = { node, admission, guards, scheduler, method: watch, format: etcdEventFormat(node) }
   return new Map<string, (stream: EtcdStream) => void>([
     [watch.path, (stream) => stream.listen(new WatchStream(watchDeps, stream))],
     [keepAlive.path, keepAliveHandler(node, keepAlive)],
-    [observe.path, observeHandler(node, callers, observe)],
+    [observe.path, observeHandler(node, observe)],
     [
       range.path,
       serverStreamHandler(admission, range, 'read', (request: RangeRequest, caller, send) =>

@@ -1,6 +1,7 @@
 import type { LocalRead } from '../../replica/pending.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
+import type { CallGuard } from '../../requests/call-guard.ts'
 import type { Callers } from '../../requests/callers.ts'
 import { methodOfRead, methodOfWrite } from '../../requests/kv-methods.ts'
 import type { Method } from '../../requests/request.ts'
@@ -74,6 +75,12 @@ export class EtcdStore {
     }
     this.#router.submit(method, body, caller, { leaderWaitMs, succeeded, failed })
   }
+}
+
+/** Waits until a long-lived call may deliver. Rejects with EtcdError if it must end. */
+export async function whenAllowed(guard: CallGuard, caller: Caller): Promise<void> {
+  const refusal = await guard.decision()
+  if (refusal !== undefined) throw errorOf(refusal, hasCredentials(caller))
 }
 
 /** True if the caller presented a certificate name or an Authorization header. */

@@ -6,7 +6,7 @@ import { sizeOf } from '../../rpc/message-framing.ts'
 import type { WatchOutput } from '../../watch/budget.ts'
 import { statusName } from '../../rpc/status.ts'
 import { Priority, type Scheduler } from '../../scheduler.ts'
-import type { Callers } from '../../requests/callers.ts'
+import type { CallGuard, CallGuards } from '../../requests/call-guard.ts'
 import { errorOf, errors, type EtcdError } from './errors.ts'
 import { type WatchCreateRequest, type WatchRequest, type Method, writeKeyValue } from './messages.ts'
 import type { EtcdNode } from './node.ts'
@@ -58,7 +58,7 @@ export interface WatchStreamDeps {
   readonly scheduler: Scheduler
   readonly admission: Admission
   readonly node: EtcdNode
-  readonly callers: Pick<Callers, 'userOf' | 'expiryOf'>
+  readonly guards: CallGuards
   readonly method: Method
   readonly format: EventFormat<EtcdEventBatch>
 }
@@ -69,6 +69,8 @@ export class WatchStream implements IncomingListener {
   readonly #stream: EtcdStream
   readonly #watcherDeps: WatcherDeps
   readonly #watchers = new Map<string, Watcher>()
+  /** Shared by the stream's watches. Undefined before the first. */
+  #guard: CallGuard | undefined
   #nextId = 0
   #isClosed = false
   /** Requests are handled sequentially, because authenticating the caller is asynchronous. */
@@ -97,6 +99,7 @@ export class WatchStream implements IncomingListener {
       },
       onEnd: (id, cancellation) => {
         this.#watchers.delete(id)
+        if (this.#isClosed) return
         if (cancellation === undefined) this.#fail(errors.stopped)
         else this.#send({ watch_id: id, canceled: true, ...cancellation }, 0)
       },
@@ -147,6 +150,7 @@ export class WatchStream implements IncomingListener {
     if (this.#isClosed) return
     this.#isClosed = true
     for (const timer of this.#timers) timer.cancel()
+    this.#guard?.close()
     // Deferred, because this may be called while a change is being delivered.
     queueMicrotask(() => void this.#closeWatchers().catch((error) => this.#fail(error)))
   }
@@ -189,7 +193,7 @@ export class WatchStream implements IncomingListener {
   }
 
   #create(request: WatchCreateRequest, user: CallerIdentity): Promise<void> | void {
-    const { node, callers, format } = this.#deps
+    const { node, format } = this.#deps
     const range = keyRangeOf(request.key.length > 0 ? request : { ...request, key: Buffer.alloc(1) })
     if (this.#isClosed) return
     const refusal = node.replica.machine.accessControl.refusalOf(user, { read: [range], write: [] })
@@ -206,15 +210,22 @@ export class WatchStream implements IncomingListener {
       return sleep(node.clock, FULL_DELAY_MS)
     }
     const id = request.watch_id === '0' ? this.#allocateId() : request.watch_id
-    const watcher = new Watcher(
-      this.#watcherDeps,
-      id,
-      request,
-      user,
-      callers.expiryOf(this.#stream, Infinity),
-    )
+    const watcher = new Watcher(this.#watcherDeps, id, request, this.#currentGuard())
     this.#watchers.set(id, watcher)
     watcher.open(range, request.prev_kv, format)
+  }
+
+  /** The stream outlives the deletion of its user, whose name may be given out again. */
+  #currentGuard(): CallGuard {
+    if (this.#guard !== undefined && this.#guard.refusal === undefined) return this.#guard
+    const guard = this.#deps.guards.open(this.#stream, 'watch')
+    guard.onDecision = () => {
+      if (this.#isClosed) return
+      // etcd's client resumes its watches after UNAVAILABLE, but gives up after UNAUTHENTICATED.
+      if (guard.mayReconnect) this.#fail(errors.stopped)
+      else for (const watcher of this.#watchers.values()) watcher.drained()
+    }
+    return (this.#guard = guard)
   }
 
   #allocateId(): string {
@@ -351,7 +362,7 @@ export interface WatchCancellation {
 
 /** One watch on a stream. */
 export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
-  readonly user: CallerIdentity
+  readonly guard: CallGuard
   readonly #deps: WatcherDeps
   readonly #id: string
   /** The watch ID, encoded as a WatchResponse field. */
@@ -360,7 +371,6 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
   readonly #filters: readonly number[] | undefined
   readonly #wantsProgress: boolean
   readonly #wantsFragments: boolean
-  readonly #expiresAtMs: number
   #watch: OpenWatch | undefined
   /** Buffered events of an incomplete revision. etcd clients get all changes of a revision in one response. */
   #buffered: Uint8Array[] = []
@@ -370,25 +380,15 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
   /** True if nothing has been sent since the last progress interval. */
   #isIdle = false
 
-  /**
-   * @param request not retained, because a node may have a million watches
-   * @param expiresAtMs when the client's token expires, in milliseconds since the epoch; Infinity if it has no token
-   */
-  constructor(
-    deps: WatcherDeps,
-    id: string,
-    request: WatchCreateRequest,
-    user: CallerIdentity,
-    expiresAtMs: number,
-  ) {
+  /** @param request not retained, because a node may have a million watches */
+  constructor(deps: WatcherDeps, id: string, request: WatchCreateRequest, guard: CallGuard) {
     this.#deps = deps
     this.#id = id
     this.#idField = new Uint8Array(deps.method.responseSerialize(id === '0' ? {} : { watch_id: id }))
     this.#filters = request.filters.length === 0 ? undefined : request.filters
     this.#wantsProgress = request.progress_notify
     this.#wantsFragments = request.fragment
-    this.user = user
-    this.#expiresAtMs = expiresAtMs
+    this.guard = guard
     const start = uint(request.start_revision)
     this.#sentUpTo = start === 0 ? deps.node.revision : start - 1
   }
@@ -471,9 +471,6 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
 
   send({ revision, events, error, response, unfinished }: EtcdEventBatch): void {
     if (this.#hasEnded) return
-    // The client will reconnect with a new token. Deferred, because the caller is iterating over all watches.
-    if (this.#expiresAtMs < Infinity && Date.now() >= this.#expiresAtMs)
-      return queueMicrotask(() => this.#end())
     if (error !== undefined) {
       const { code, message: reason, oldestRevision = 1 } = error
       this.#end(code === 'COMPACTED' ? { compact_revision: oldestRevision } : { cancel_reason: reason })

@@ -64,6 +64,11 @@ export class ExternalTokens {
     this.#deps = deps
   }
 
+  /** Each issuer's keys. An array is replaced when they change. */
+  keySets(): IssuerKeys['keys'][] {
+    return (this.#issuers ?? []).map((issuer) => this.keyRing.keysOf(issuer).keys)
+  }
+
   /** Call periodically. Every node keeps the keys, so that it has them if it becomes the leader while an issuer is down. */
   tick(): void {
     this.#followSettings()

@@ -12,7 +12,7 @@ import { Replica } from '../../kv/support.ts'
 import { testServer } from '../../rpc/support.ts'
 import { until } from '../../support/until.ts'
 import { Scheduler } from '../../../src/scheduler.ts'
-import { admissionOf } from '../../requests/support/router.ts'
+import { admissionOf, guardsOf } from '../../requests/support/router.ts'
 
 const LIMITS = { maxKeyBytes: 1000, maxValueBytes: 2 ** 20, maxRequestBytes: 2 ** 21 }
 const EVERYTHING = { from: Buffer.alloc(0), to: undefined, revision: 1, previous: false }
@@ -43,13 +43,12 @@ class Fixture implements AsyncDisposable {
     })
   }
 
-  /** @param expiresAtMs when the clients' tokens expire */
-  static async create(expiresAtMs = Infinity): Promise<Fixture> {
+  static async create(): Promise<Fixture> {
     const setting = new Fixture(await Replica.create())
     const handle = watchHandler({
       watches: setting.watches,
       admission: admissionOf(),
-      callers: { expiryOf: () => expiresAtMs },
+      guards: guardsOf(),
       limits: LIMITS,
       cluster: () => CLUSTER,
     })
@@ -139,25 +138,6 @@ describe('the watch service', { timeout: 20_000 }, () => {
     }
     const { cluster, events } = await first(setting.requestWatch())
     assert.deepEqual([cluster, events.length], [undefined, 1], 'clients of earlier releases get news at once')
-  })
-
-  it("ends a watch when the client's token expires, and sends no later events", async () => {
-    const endMs = Date.now() + 200
-    await using setting = await Fixture.create(endMs)
-    const watch = await setting.watch()
-    const got = revisionsOf(watch)
-    const ended = new Promise((resolve) => watch.once('end', resolve))
-    setting.replica.put('key', 'early')
-    setting.watches.applied()
-    await until('the first change', () => got.length > 0)
-    await until('the end of the token', () => Date.now() >= endMs)
-    for (let i = 0; i < 3; i++) {
-      setting.replica.put('key', 'late')
-      setting.watches.applied()
-    }
-    await ended
-    assert.deepEqual(got, [2])
-    await until('the end of the watch', () => setting.watches.size === 0)
   })
 
   it("resumes a watch blocked by the client's other watches as soon as they are read", async () => {

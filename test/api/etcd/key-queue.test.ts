@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { KeyQueue, BlockingCaller } from '../../../src/api/etcd/coordination/key-queue.ts'
+import { guardsOf } from '../../requests/support/router.ts'
 import type { EtcdNode } from '../../../src/api/etcd/node.ts'
 import { encodedRead, type ReadRequest } from '../../../src/wire/reads.ts'
 import { rangeResponse } from '../../../src/wire/unary/reads.ts'
@@ -26,7 +27,7 @@ function nodeAt(revision: number): { readonly node: EtcdNode; readonly asked: st
 
 describe('a queue entry', () => {
   it('is looked up locally, and on the leader only if this node does not have it yet', async () => {
-    const caller = await BlockingCaller.of({}, { userOf: () => undefined })
+    const caller = new BlockingCaller({}, guardsOf())
     for (const [revision, seen, reads] of [
       [5, 5, ['stale']],
       [4, 9, ['stale', 'linearizable']],

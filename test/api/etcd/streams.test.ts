@@ -12,7 +12,7 @@ import { ManualClock } from '../../support/manual-clock.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
 import { ETCD_PROTOS } from './support/etcd-client.ts'
 import { Scheduler } from '../../../src/scheduler.ts'
-import { admissionOf } from '../../requests/support/router.ts'
+import { admissionOf, guardsOf } from '../../requests/support/router.ts'
 
 const OBSERVE = methodsOf(loadEtcdProtos(), 'v3electionpb.Election').Observe!
 
@@ -116,50 +116,6 @@ describe("streams of etcd's API", () => {
     assert.ok(!stream.isPaused)
   })
 
-  it("end a watch when its client's token expires, before delivering later events", async () => {
-    const stream = new StalledStream()
-    let sink!: WatchSink<EtcdEventBatch>
-    const open = (_request: object, watcher: WatchSink<EtcdEventBatch>): object => {
-      sink = watcher
-      return { isLive: true, close() {} }
-    }
-    const accessControl = { refusalOf: () => undefined }
-    const node = {
-      store: { touchToken() {} },
-      ...{ clock: { after: () => ({ cancel() {} }) }, revision: 1, header: () => ({}), writeHeader() {} },
-      replica: { machine: { accessControl, revision: 1 }, watches: { open, refusalOf() {} } },
-      whenServing() {},
-    } as unknown as EtcdNode
-    let expiresAtMs = Date.now() + 60_000
-    const callers = { userOf: () => 'ann', expiryOf: () => expiresAtMs }
-    const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
-    const watch = async (): Promise<void> => {
-      const parts = {
-        node,
-        callers,
-        method,
-        format: etcdEventFormat(node),
-        admission: admissionOf(callers),
-        scheduler: new Scheduler(new ManualClock()),
-      }
-      const create = method.requestSerialize({ create_request: { key: Buffer.from('k') } })
-      new WatchStream(parts, stream as unknown as EtcdStream).message(create)
-      await new Promise(setImmediate)
-      stream.unsentBytes = 0
-      const entry = { key: Buffer.from('k'), value: Buffer.from('v'), lease: 0n }
-      const event = { ...entry, createRevision: 2, modRevision: 2, version: 1 }
-      const news = parts.format.createBuilder()
-      news.add({ entry: event, previous: undefined })
-      sink.send(news.finish(2))
-      await new Promise(setImmediate)
-    }
-    await watch()
-    assert.deepEqual([stream.unsentBytes > 0, stream.isOver], [true, false])
-    expiresAtMs = Date.now()
-    await watch()
-    assert.deepEqual([stream.unsentBytes > 0, stream.isOver], [false, true])
-  })
-
   it('close their watches over several turns if many end simultaneously', async () => {
     const clock = new ManualClock()
     let closed = 0
@@ -169,13 +125,12 @@ describe("streams of etcd's API", () => {
       replica: { machine: { accessControl: { refusalOf() {} } }, watches: { open, refusalOf() {} } },
     } as unknown as EtcdNode
     const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
-    const callers = { userOf: () => undefined, expiryOf: () => Infinity }
     const parts = {
       node,
-      callers,
+      guards: guardsOf(),
       method,
       format: etcdEventFormat(node),
-      admission: admissionOf(callers),
+      admission: admissionOf(),
       scheduler: new Scheduler(clock),
     }
     const streams = Array.from(
@@ -214,13 +169,12 @@ describe("streams of etcd's API", () => {
       },
     } as unknown as EtcdNode
     const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
-    const callers = { userOf: () => undefined, expiryOf: () => Infinity }
     const parts = {
       node,
-      callers,
+      guards: guardsOf(),
       method,
       format: etcdEventFormat(node),
-      admission: admissionOf(callers),
+      admission: admissionOf(),
       scheduler: new Scheduler(new ManualClock()),
     }
     const watches = new WatchStream(parts, stream as unknown as EtcdStream)

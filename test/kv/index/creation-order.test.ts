@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { KeyQueue, BlockingCaller } from '../../../src/api/etcd/coordination/key-queue.ts'
+import { guardsOf } from '../../requests/support/router.ts'
 import type { EtcdNode } from '../../../src/api/etcd/node.ts'
 import { KeySpace } from '../../../src/kv/key-space.ts'
 import { findNeighbors, type QueueQuery } from '../../../src/wire/lock-queue.ts'
@@ -72,7 +73,7 @@ describe('a long queue', () => {
       return Promise.resolve(range === undefined ? { entries } : encodedRead(encoded(replica, range)))
     }
     const queue = new KeyQueue({ isCurrent: true, store: { read } } as unknown as EtcdNode, bytes('q'))
-    const caller = await BlockingCaller.of({}, { userOf: () => undefined })
+    const caller = new BlockingCaller({}, guardsOf())
     const places = Array.from({ length: WAITERS }, (_, i) => {
       if (i % 100 === 0) for (let other = 0; other < 100; other++) replica.put('other', '')
       return join(replica, i + 1)

@@ -10,6 +10,7 @@ import { Router, type RouterDeps } from '../../../src/requests/router.ts'
 import { TestLog } from './applied.ts'
 import type { ExchangeHost } from '../../../src/api/balsa/exchange/host.ts'
 import { Scheduler } from '../../../src/scheduler.ts'
+import { CallGuards } from '../../../src/requests/call-guard.ts'
 import { Admission } from '../../../src/requests/admission.ts'
 import { AccessControl } from '../../../src/kv/access/access-control.ts'
 import { ReplicaEvents } from '../../../src/replica/events.ts'
@@ -103,6 +104,14 @@ export function admissionOf(callers: Admission['callers'] = { userOf: () => unde
     callers,
     new RateLimiter({ replica, clock: systemClock(), logger: pino({ level: 'silent' }) }),
   )
+}
+
+/** The guards of a node without access control. */
+export function guardsOf(): CallGuards {
+  const replica = { accessControl: AccessControl.NONE, events: new ReplicaEvents() }
+  const callers = { userOf: () => undefined, expiryOf: () => Infinity }
+  const clock = systemClock()
+  return new CallGuards({ replica, callers, keySets: () => [], clock, scheduler: new Scheduler(clock) })
 }
 
 /** The handlers of unary methods, without interceptors. */

@@ -4,9 +4,10 @@ import { status } from '../../../rpc/status.ts'
 import { REVISION_PROBE, MAX_CONCURRENT_BACKUPS, STALL_TIMEOUT_MS } from '../../balsa/backup-service.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
 import type { Send } from '../calls.ts'
-import { EtcdError, errors } from '../errors.ts'
+import { EtcdError, errorOf, errors } from '../errors.ts'
 import type { Method } from '../messages.ts'
 import type { EtcdNode } from '../node.ts'
+import { hasCredentials, whenAllowed } from '../store.ts'
 import { ETCD_CLUSTER_VERSION } from './maintenance.ts'
 
 /** Writes this node's state, at `minRevision` or later, to a temporary file in etcd's format. */
@@ -28,8 +29,13 @@ export function snapshotResponder(
   let running = 0
   return async (_request, caller, send) => {
     const cancellation = new AbortController()
-    caller.onCancel?.(() => cancellation.abort(errors.canceled))
-    await node.check(caller, ADMIN_ONLY)
+    using guard = node.deps.guards.open(caller, 'backup', ADMIN_ONLY)
+    guard.onDecision = () => {
+      if (guard.refusal !== undefined) cancellation.abort(errorOf(guard.refusal, hasCredentials(caller)))
+    }
+    caller.onCancel?.(() => guard.cancel())
+    await node.whenServing()
+    await whenAllowed(guard, caller)
     if (running >= MAX_CONCURRENT_BACKUPS) throw errors.tooManyRequests
     running++
     try {
@@ -44,7 +50,8 @@ export function snapshotResponder(
       for await (const blob of file.chunks()) {
         remaining = Math.max(0, remaining - blob.length)
         const response = { header, remaining_bytes: remaining, blob, version: ETCD_CLUSTER_VERSION }
-        await withStallTimeout(node, send(method.responseSerialize(response)))
+        await whenAllowed(guard, caller)
+        await withStallTimeout(node, send(method.responseSerialize(response)), cancellation.signal)
       }
     } catch (error) {
       // Corruption is permanent, so the node must stop.
@@ -66,10 +73,16 @@ async function currentRevision({ replica, store }: EtcdNode, caller: Caller): Pr
 }
 
 /** Times out if the client stops reading, which would otherwise keep the temporary files around forever. */
-function withStallTimeout({ clock }: EtcdNode, sending: Promise<void>): Promise<void> {
+function withStallTimeout({ clock }: EtcdNode, sending: Promise<void>, signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const message = `the client has not read any snapshot data for ${STALL_TIMEOUT_MS / 60_000} minutes`
     const timer = clock.after(STALL_TIMEOUT_MS, () => reject(new UnavailableError(message)))
-    sending.finally(() => timer.cancel()).then(resolve, reject)
+    const abort = (): void => reject(signal.reason as EtcdError)
+    const cleanUp = (): void => {
+      timer.cancel()
+      signal.removeEventListener('abort', abort)
+    }
+    signal.addEventListener('abort', abort)
+    sending.finally(cleanUp).then(resolve, reject)
   })
 }

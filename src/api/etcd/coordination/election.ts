@@ -1,4 +1,3 @@
-import type { Callers } from '../../../requests/callers.ts'
 import { status } from '../../../rpc/status.ts'
 import { keyAfter } from '../../../wire/range.ts'
 import type { KeyEntry } from '../../../wire/types.ts'
@@ -30,17 +29,14 @@ interface ElectionRequest {
 }
 
 /** The unary methods of `v3electionpb.Election`. */
-export function electionMethods(
-  node: EtcdNode,
-  callers: Pick<Callers, 'userOf'>,
-): Readonly<Record<string, MethodHandler>> {
+export function electionMethods(node: EtcdNode): Readonly<Record<string, MethodHandler>> {
   return {
     async Campaign(
       request: ElectionRequest & { readonly lease: string; readonly value: Uint8Array },
       caller,
     ) {
       const { name, value } = request
-      const blockingCaller = await BlockingCaller.of(caller, callers)
+      const blockingCaller = new BlockingCaller(caller, node.deps.guards)
       const queue = new KeyQueue(node, name)
       const waiter = await queue.join(leaseIdForPut(request.lease), value, blockingCaller)
       // The caller may have campaigned earlier with a different value.
@@ -78,11 +74,7 @@ export function electionMethods(
 /**
  * `Election.Observe`: streams the current leader and each value it proclaims, then does the same for its successors.
  */
-export function observeHandler(
-  node: EtcdNode,
-  callers: Pick<Callers, 'userOf'>,
-  method: Method,
-): (stream: EtcdStream) => void {
+export function observeHandler(node: EtcdNode, method: Method): (stream: EtcdStream) => void {
   // Observers share the encoded entry, because each of them may be slow to read it.
   let last: { readonly entry: KeyEntry; readonly bytes: Uint8Array } | undefined
   const responseOf = (entry: KeyEntry, revision: number): Uint8Array[] => {
@@ -95,7 +87,7 @@ export function observeHandler(
     method,
     'read',
     async ({ name }: ElectionRequest, caller, send) => {
-      const blockingCaller = await BlockingCaller.of(caller, callers)
+      const blockingCaller = new BlockingCaller(caller, node.deps.guards)
       const queue = new KeyQueue(node, name)
       // Returns no value, which each observer would hold for as long as the leader stays.
       const sendHead = async (previous: number | undefined) => {

@@ -1,4 +1,4 @@
-import type { Callers } from '../../../requests/callers.ts'
+import type { CallGuard, CallGuards } from '../../../requests/call-guard.ts'
 import type { Condition, Step, KeyEntry } from '../../../wire/types.ts'
 import { stepResultsOf } from '../../../wire/transaction.ts'
 import { findNeighbors, type QueuePage, type QueueQuery } from '../../../wire/lock-queue.ts'
@@ -15,7 +15,8 @@ import type { Caller } from '../../../rpc/message-stream.ts'
 import type { EventFormat } from '../../../watch/events.ts'
 import type { WatchSink } from '../../../watch/watches.ts'
 import type { WatchEvent } from '../../../wire/watch.ts'
-import type { CallerIdentity } from '../../../kv/access/identity.ts'
+import type { RequiredPermissions } from '../../../kv/access/permissions.ts'
+import { whenAllowed } from '../store.ts'
 
 /** TTL of the lease granted to a client that supplies none, in milliseconds. The client must keep it alive. */
 const DEFAULT_LEASE_TTL_MS = 60_000
@@ -60,23 +61,28 @@ export class BlockingCaller implements Caller {
   readonly address: string | undefined
   readonly account: Caller['account']
   readonly span: Caller['span']
-  readonly signal: AbortSignal
-  readonly user: CallerIdentity
+  readonly #guards: CallGuards
+  #guard: CallGuard | undefined
+  #isCanceled = false
 
-  private constructor(caller: Caller, signal: AbortSignal, user: CallerIdentity) {
+  constructor(caller: Caller, guards: CallGuards) {
     this.peerName = caller.peerName
     this.authorization = caller.authorization
     this.address = caller.address
     this.account = caller.account
     this.span = caller.span
-    this.signal = signal
-    this.user = user
+    this.#guards = guards
+    caller.onCancel?.(() => {
+      this.#isCanceled = true
+      this.#guard?.cancel()
+    })
   }
 
-  static async of(caller: Caller, callers: Pick<Callers, 'userOf'>): Promise<BlockingCaller> {
-    const controller = new AbortController()
-    caller.onCancel?.(() => controller.abort())
-    return new BlockingCaller(caller, controller.signal, await callers.userOf(caller))
+  /** Opens the guard for the call's next wait. It also refuses if the caller cancels. */
+  guard(needs: RequiredPermissions): CallGuard {
+    this.#guard = this.#guards.open(this, 'strict', needs)
+    if (this.#isCanceled) this.#guard.cancel()
+    return this.#guard
   }
 }
 
@@ -121,9 +127,11 @@ export class KeyQueue {
 
   /**
    * Resolves when the waiter reaches the head: to the store revision, or to undefined if its lease ended in the
-   * meantime. If the caller cancels, rejects and leaves the queue.
+   * meantime. If the caller cancels or loses access, rejects and leaves the queue.
    */
-  async wait({ revision, key, value }: Waiter, caller: BlockingCaller): Promise<number | undefined> {
+  async wait(waiter: Waiter, caller: BlockingCaller): Promise<number | undefined> {
+    const { revision, key, value } = waiter
+    using guard = caller.guard({ read: [this.#range], write: [rangeOf(key)] })
     try {
       // The key was just confirmed, so this node has it and all earlier ones, unless the leader runs an older
       // release.
@@ -133,13 +141,13 @@ export class KeyQueue {
         const { own, ahead, revision: seen } = found
         const [before] = ahead
         if (before === undefined)
-          return own.some((waiter) => Buffer.compare(waiter.key, key) === 0) ? seen : undefined
-        for await (const { entry } of changesOf(this.#node, rangeOf(before.key), seen + 1, caller))
+          return own.some((each) => Buffer.compare(each.key, key) === 0) ? seen : undefined
+        for await (const { entry } of changesOf(this.#node, rangeOf(before.key), seen + 1, caller, guard))
           if (!isWaiter(entry)) break
       }
     } catch (error) {
       // Keep a key that existed before this call: it may be a lock that the caller holds.
-      if (value === undefined) await this.#leave(key, caller)
+      if (value === undefined) await this.#leave(waiter, caller)
       throw error
     }
   }
@@ -161,8 +169,9 @@ export class KeyQueue {
   }
 
   /** Streams all changes to the queue, starting at a revision. */
-  changes(revision: number, caller: BlockingCaller): ReturnType<typeof changesOf> {
-    return changesOf(this.#node, this.#range, revision, caller)
+  async *changes(revision: number, caller: BlockingCaller): AsyncGenerator<WatchEvent> {
+    using guard = caller.guard({ read: [this.#range], write: [] })
+    yield* changesOf(this.#node, this.#range, revision, caller, guard)
   }
 
   /** Runs a step if the waiter's key still exists. Resolves to whether it ran, and the revision. */
@@ -219,9 +228,18 @@ export class KeyQueue {
     return (await this.#node.store.write(operation, caller)).lease!
   }
 
-  /** Deletes the key on behalf of a caller that has gone away. If this fails, the key expires with its lease. */
-  async #leave(key: Uint8Array, caller: Caller): Promise<void> {
-    await this.#node.store.write({ type: 'delete', key }, caller).catch(() => undefined)
+  /**
+   * Deletes the key that a failed call has created. A caller who has lost access cannot, so the node then does it on
+   * its own behalf. If that fails too, the key expires with its lease.
+   */
+  async #leave(waiter: Waiter, caller: Caller): Promise<void> {
+    const { key } = waiter
+    await this.#node.store
+      .write({ type: 'delete', key }, caller)
+      .catch(() =>
+        this.change(waiter, { type: 'delete', ...rangeOf(key), previous: false }, { isNode: true }),
+      )
+      .catch(() => undefined)
   }
 }
 
@@ -266,15 +284,14 @@ const RAW_EVENTS: EventFormat<Changes> = Object.freeze({
 
 /**
  * Yields all changes to a key range, starting at a revision, until the consumer stops. Throws EtcdError if the node
- * stops, the changes have been compacted, or the signal is aborted.
- *
- * @param user the user whose permissions apply
+ * stops, the changes have been compacted, or the guard refuses.
  */
-export async function* changesOf(
-  { replica }: EtcdNode,
+async function* changesOf(
+  { replica, store }: EtcdNode,
   range: KeyRange,
   revision: number,
-  { user, signal }: { readonly user: CallerIdentity; readonly signal: AbortSignal },
+  caller: Caller,
+  guard: CallGuard,
 ): AsyncGenerator<WatchEvent> {
   let events: WatchEvent[] = []
   let failure: Error | undefined
@@ -284,7 +301,7 @@ export async function* changesOf(
     wake()
   }
   const sink: WatchSink<Changes> = {
-    user,
+    guard,
     // Backpressure: until these events are consumed, later ones stay in the store.
     get congested() {
       return events.length > 0
@@ -296,21 +313,27 @@ export async function* changesOf(
     },
     end: () => fail(errors.stopped),
   }
-  const abort = (): void => fail(errors.canceled)
   const watch = replica.watches.open({ ...range, revision, previous: false }, sink, RAW_EVENTS)
-  signal.addEventListener('abort', abort)
-  if (signal.aborted) abort()
+  guard.onDecision = () => {
+    // Waiting counts as a use, so that a renewable token lasts as long as the call.
+    if (guard.refusal === undefined) store.touchToken(caller)
+    watch.recheck()
+  }
   try {
     for (;;) {
       const next = events
       events = []
       watch.drained()
-      yield* next
+      for (const event of next) {
+        await whenAllowed(guard, caller)
+        yield event
+      }
+      // A refusal also fails the watch, so it comes first.
+      await whenAllowed(guard, caller)
       if (failure !== undefined) throw failure
       if (events.length === 0) await new Promise<void>((resolve) => (wake = resolve))
     }
   } finally {
-    signal.removeEventListener('abort', abort)
     watch.close()
   }
 }

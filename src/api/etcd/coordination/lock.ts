@@ -1,4 +1,3 @@
-import type { Callers } from '../../../requests/callers.ts'
 import { status } from '../../../rpc/status.ts'
 import { NO_BYTES } from '../../../wire/protobuf.ts'
 import { EtcdError } from '../errors.ts'
@@ -10,13 +9,10 @@ import type { MethodHandler } from '../calls.ts'
 const EXPIRED = new EtcdError(status.UNKNOWN, 'mutex: session is expired')
 
 /** The unary methods of `v3lockpb.Lock`. */
-export function lockMethods(
-  node: EtcdNode,
-  callers: Pick<Callers, 'userOf'>,
-): Readonly<Record<string, MethodHandler>> {
+export function lockMethods(node: EtcdNode): Readonly<Record<string, MethodHandler>> {
   return {
     async Lock(request: { readonly name: Uint8Array; readonly lease: string }, caller) {
-      const blockingCaller = await BlockingCaller.of(caller, callers)
+      const blockingCaller = new BlockingCaller(caller, node.deps.guards)
       const queue = new KeyQueue(node, request.name)
       const waiter = await queue.join(leaseIdForPut(request.lease), NO_BYTES, blockingCaller)
       const revision = await queue.wait(waiter, blockingCaller)

@@ -86,6 +86,8 @@ export async function streamRange(
         if (lengthOf(message) > node.budget.smallBytes) {
           await job.awaitClient(send(message))
           await job.pause()
+          // The rest may have been read already, in which case the router would not see the caller again.
+          await node.check(caller, { read: [plan.query], write: [] })
           message = []
         }
         message.push(bytes)
