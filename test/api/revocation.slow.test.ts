@@ -107,6 +107,8 @@ const expire = ({ forward }: Subject): void => forward(70)
 const setPassword = ({ user }: Subject): Promise<void> =>
   change({ action: 'setPassword', user, password: 'new' })
 
+const revoke = ({ login }: Subject): Promise<void> => root.revokeToken((login as { token: string }).token)
+
 async function leaseCount(): Promise<number> {
   const metrics = await (await fetch(`http://${follower}/metrics`)).text()
   return Number(/^balsa_leases (\d+)$/m.exec(metrics)![1])
@@ -191,6 +193,14 @@ const COLUMNS: Readonly<Record<string, Column>> = {
     login: 'token',
     event: setPassword,
     survivors: ['watch', 'feed'],
+  },
+  'a token is revoked': { login: 'token', event: revoke },
+  'an etcd token is revoked after it has expired': {
+    login: 'etcdToken',
+    event(subject) {
+      expire(subject)
+      return revoke(subject)
+    },
   },
   'access control is turned on': {
     login: 'anonymous',
@@ -290,6 +300,24 @@ describe('long-lived calls', () => {
       new Set([...ROWS.map(({ path }) => path), ...betweenNodes]),
       new Set([...long.map(({ path }) => path), '/console/api/raft']),
     )
+  })
+
+  it("resume without a gap in the library, with a token of the issuer's new key", async () => {
+    await LOGINS.storedKey()
+    await using client = new BalsaClient({
+      endpoints: [follower],
+      login: { getToken: () => provider.sign() },
+    })
+    const { revision } = await root.put('app/resumed', '0')
+    const values: string[] = []
+    for await (const { entry } of client.watch({ prefix: 'app/resumed' }, { fromRevision: revision })) {
+      if (values.push(entry!.text()) === 3) break
+      if (values.length > 1) continue
+      await provider.rotate()
+      await setIssuer(provider.publicKey)
+      for (const value of ['1', '2']) await root.put('app/resumed', value)
+    }
+    assert.deepEqual(values, ['0', '1', '2'])
   })
 
   for (const [i, [name, column]] of Object.entries(COLUMNS).entries())
