@@ -17,6 +17,9 @@ import { inspect } from 'node:util'
  * @property {string} [error] the text of a failure or warning
  */
 
+// Some tests replace `process.env`, and their results must still be reported.
+const { env } = process
+
 /** Whether the last top-level test or suite has passed. */
 export const progress = { hasPassed: false }
 
@@ -35,7 +38,7 @@ export default async function* testEvents(source) {
         failureType: error?.failureType,
         error: withoutInternals(inspect(error?.cause ?? error)),
       })
-      if (process.env['BALSA_TEST_STOP'] === 'at failure') process.exit(1)
+      if (env['BALSA_TEST_STOP'] === 'at failure') process.exit(1)
     }
     // For example, an error thrown after its test ended, which belongs to no test result.
     if (type === 'test:diagnostic' && /^(Error|Warning):/.test(data.message)) {
@@ -73,6 +76,6 @@ function withoutInternals(text) {
 
 /** @param {TestEvent} event */
 export function write(event) {
-  const file = process.env['BALSA_TEST_EVENTS']
+  const file = env['BALSA_TEST_EVENTS']
   if (file !== undefined) appendFileSync(file, `${JSON.stringify(event)}\n`)
 }
