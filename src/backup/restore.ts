@@ -145,7 +145,9 @@ export async function restoreEtcdSnapshot(options: EtcdRestoreOptions): Promise<
   const disks = await prepareNodes(options)
   const [first] = disks
   const store = await openState(first, clock, true)
-  const applied = await runAndClose(store, () => importSnapshot(snapshot, accessControl, store, report))
+  const applied = await runAndClose(store, () =>
+    importSnapshot(snapshot, accessControl, store, report, isFinal),
+  )
   await first.syncDatabase(FIRST_STATE)
   // A snapshot does not identify its cluster, so its hash is used as the id.
   const { boundary, revision } = isFinal

@@ -33,6 +33,7 @@ export async function importSnapshot(
   accessControl: AccessControl,
   store: Pick<LevelStateStore, 'fill'>,
   report: ProgressCallback,
+  isFinal = false,
 ): Promise<LogPosition> {
   const hasher = new StateHasher()
   let batch: StateChange[] = []
@@ -66,8 +67,8 @@ export async function importSnapshot(
     lastRow: rows,
     rows,
     historyBytes: bytes,
-    // A cluster that has a password below that level accepts tokens of the old kind.
-    featureLevel: accessControl.hasPasswords ? Level.SignedTokens : Level.EtcdRules,
+    // Otherwise `successorOf` raises the level, after it has chosen the wide revision gap of the lower one.
+    featureLevel: isFinal && accessControl.table.tokens ? Level.SignedTokens : Level.EtcdRules,
     accessControl,
     archiveAndStandby: { ...EMPTY_META.archiveAndStandby, sparseUpTo: snapshot.sparseUpTo },
   })
@@ -132,7 +133,7 @@ export async function importAccessControl(
   const password = rootPassword === undefined ? NO_BYTES : await hashPassword(rootPassword, sha256)
   const accessControl = new AccessControl({
     enabled: authEnabled,
-    // This changes the checksum, so the log cannot match that of a member that an older release has restored.
+    // The cluster then starts at the level `SignedTokens`, and never accepts tokens of the old kind.
     ...(password.length > 0 && { tokens: NO_TOKENS }),
     changes: Math.max(0, authRevision - 1),
     users: users.map(({ name, roles }) => ({ name, roles, password: name === ROOT ? password : NO_BYTES })),

@@ -17,6 +17,8 @@ import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { zipOf } from '../../support/zip.ts'
 import { byGrpc, withToken } from './support/etcd-client.ts'
+import { hashPassword } from '../../../src/wire/access-control.ts'
+import { forgedToken } from '../../support/forged-token.ts'
 
 const b = (text: string): string => Buffer.from(text).toString('base64')
 const PASSWORD = ['--root-password', 'new']
@@ -121,6 +123,28 @@ describe('restoring an etcd snapshot', () => {
     const state = await stateIn(one)
     assert.equal(state.revision, 9 + 2 ** 40)
     assert.deepEqual(await stateIn(other), state)
+  })
+
+  it('never accepts tokens of the old kind', async () => {
+    const snapshot = recorded('3.7')
+    const hash = await hashPassword('new', snapshot.subarray(-32))
+    for (const flags of [[], ['--final']]) {
+      const data = temporaryDirectory()
+      await balsa('restore', saved(snapshot), ...flags, ...PASSWORD, ...member('n1', 'n1', data))
+      await using node = await startLiveNode({ data, clusterName: 'moved' })
+      const token = forgedToken('root', hash, Date.now() + 3600_000)
+      const { errors } = await balsa(
+        'get',
+        'a',
+        '--endpoints',
+        node.clientAddress,
+        '--token',
+        token,
+        '--timeout',
+        '20s',
+      )
+      assert.match(errors, /the token was revoked/)
+    }
   })
 
   it('lets every node read the newest revision of a snapshot that was compacted up to it', async () => {
