@@ -53,7 +53,10 @@ export const Level = Object.freeze({
   IdleSessions: 12,
   /** Increments with bounds, conditions on integers, and the comparisons `atMost` and `atLeast`. */
   Bounds: 13,
-  /** Tokens that nodes sign with their own keys, and their revocation. Tokens of the old kind end 30 days later. */
+  /**
+   * Tokens that nodes sign with their own keys, and their revocation. Tokens of the old kind end 30 days later.
+   * An issuer without bindings can change its URL.
+   */
   SignedTokens: 14,
 })
 

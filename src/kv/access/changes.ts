@@ -99,7 +99,7 @@ function tableAfter(accessControl: AccessControl, change: AccessChange, featureL
     return withLimits(table, limits)
   }
   if (featureLevel >= Level.Issuers && ISSUER_ACTIONS.has(action)) {
-    const issuers = issuersAfter(table, change)
+    const issuers = issuersAfter(table, change, featureLevel)
     if ('code' in issuers) throw new RefusedChangeError(issuers.message)
     const bound = action === 'bind' ? change.issuer!.bindings[0]!.role : ROOT
     if (bound !== ROOT) roleOf(accessControl, bound)

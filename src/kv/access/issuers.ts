@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto'
 import type { AccessChange, AccessTable } from '../../wire/access-control.ts'
 import { type ErrorDetail, invalid } from '../../wire/error-detail.ts'
 import { type Binding, binding, isSecureUrl, type Issuer } from '../../wire/issuers.ts'
+import { Level } from '../../wire/feature-level.ts'
 
 export const ISSUER_ACTIONS: ReadonlySet<string> = new Set(['setIssuer', 'deleteIssuer', 'bind', 'unbind'])
 
@@ -33,14 +34,20 @@ export function issuerOfName({ issuers = [] }: AccessTable, user: string): Issue
 }
 
 /** Returns the issuers after a change, or a refusal. The caller checks the role of a binding. */
-export function issuersAfter(table: AccessTable, { action, issuer }: AccessChange): Issuer[] | ErrorDetail {
+export function issuersAfter(
+  table: AccessTable,
+  { action, issuer }: AccessChange,
+  featureLevel: number,
+): Issuer[] | ErrorDetail {
   if (issuer === undefined) return invalid(`${action} requires an issuer`)
   const { issuers = [] } = table
   const existing = issuers.find(({ name }) => name === issuer.name)
   const others = issuers.filter((each) => each !== existing)
   const withIssuer = (next: Issuer): Issuer[] => [...others, next].sort((a, b) => (a.name < b.name ? -1 : 1))
   if (action === 'setIssuer') {
-    const problem = issuerProblem(issuer) ?? conflictOf(issuer, existing, others, table)
+    const mayChangeUrl = featureLevel >= Level.SignedTokens && existing?.bindings.length === 0
+    const problem =
+      issuerProblem(issuer) ?? conflictOf(issuer, mayChangeUrl ? undefined : existing, others, table)
     return problem === undefined
       ? withIssuer({ ...issuer, bindings: existing?.bindings ?? [] })
       : invalid(problem)

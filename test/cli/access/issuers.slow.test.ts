@@ -277,6 +277,7 @@ describe('an issuer', () => {
       assert.match(output, message)
     }
     assert.match(await site.run(add('typo', `${site.provider.url}/typo`)), /^0 OK .*cannot fetch the keys/)
+    await site.succeed(add('typo', `${site.provider.url}/corrected`))
     assert.equal(await site.run(add('sso', site.provider.url)), '0 OK ')
     await site.succeed(['role', 'delete', 'shop'])
     assert.match(await site.run(['issuer', 'ls']), /No bindings/)
