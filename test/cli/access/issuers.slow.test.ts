@@ -144,6 +144,11 @@ describe('an external identity', () => {
     const { revision } = await client.put('shop/started', '')
     const changes = client.watch({ prefix: 'shop/count' }, { fromRevision: revision })[Symbol.asyncIterator]()
     const lock = await client.lock('shop/lock')
+    const sessionsOpened = async (): Promise<string> => {
+      const metrics = await (await fetch(`http://${site.node.clientAddress}/metrics`)).text()
+      return /^balsa_requests_total{method="OpenSession"} \d+$/m.exec(metrics)![0]
+    }
+    const opened = await sessionsOpened()
     const expiredAt = Date.now() + 4000
     await site.provider.rotate()
     let count = 0
@@ -155,10 +160,7 @@ describe('an external identity', () => {
     })
     assert.equal(lock.signal.aborted, false)
     assert.ok(await client.get(lock.key))
-    assert.match(
-      await (await fetch(`http://${site.node.clientAddress}/metrics`)).text(),
-      /^balsa_sessions\S* 1$/m,
-    )
+    assert.equal(await sessionsOpened(), opened)
   })
 
   it('learns why the library has no token, and recovers', async () => {
