@@ -1,4 +1,4 @@
-// Three machines whose Debian package is upgraded and rolled back, while a client with external tokens writes.
+// Three machines whose Debian package is upgraded and rolled back, while clients with all kinds of tokens write.
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { cpSync, rmSync } from 'node:fs'
@@ -21,6 +21,7 @@ import {
   statusWhen,
   work,
 } from './machine.ts'
+import { keepLoggingIn } from './logins.ts'
 
 export const PREVIOUS = { commit: 'c1ab673b', level: 11 }
 
@@ -50,6 +51,7 @@ export async function upgrade(oldTree: string | undefined): Promise<void> {
     while (!isDone) assert.equal(await client.increment('writes'), ++writes)
   }
   const operate = async (): Promise<void> => {
+    await until('tokens from the previous release', async () => (await client.get('rounds')) !== undefined)
     // The previous release needs its files, so each node stops first, as the changelog says.
     await cluster.roll(DEBIAN_PACKAGE, '--max-feature-level', `${PREVIOUS.level}`)
     // This one does not: every machine gets another package while its node runs.
@@ -66,10 +68,13 @@ export async function upgrade(oldTree: string | undefined): Promise<void> {
     const before = writes
     await until('a write after the upgrade', () => writes > before)
   }
-  await Promise.all([write(), operate().finally(() => (isDone = true))])
+  const logins = keepLoggingIn(endpoints, { user: 'root', password: 'secret' }, () => isDone)
+  const [calls] = await Promise.all([logins, write(), operate().finally(() => (isDone = true))])
   await untilArchived({ balsa }, (await client.put('upgraded', 'yes')).revision)
   await balsa('archive', 'verify', '--from', archive, '--identity', identity)
-  console.log(`${writes} increments, each applied once, through nine restarts.`)
+  console.log(
+    `${writes} increments, each applied once, and ${calls} calls with Balsa's own tokens, through nine restarts.`,
+  )
 }
 
 /** Three nodes, each from a package under its own root directory. */
