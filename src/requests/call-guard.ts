@@ -139,9 +139,9 @@ export class CallGuard implements WatchGuard, Disposable {
       this.#monitor.remove(this)
       return this.#allow(Infinity)
     }
-    this.#monitor.add(this)
     this.#state = 'held'
     this.#recheckAtMs = timeOfDay(clock) + SWEEP_MS
+    this.#monitor.add(this)
     // Before authenticating, because a token that has just expired reports no expiry.
     const expiresAtMs = this.#login?.expiresAtMs ?? callers.expiryOf(this.#caller, Infinity)
     const identity = this.#authenticate()
@@ -223,8 +223,8 @@ export class CallGuard implements WatchGuard, Disposable {
     this.#state = 'held'
     this.refusal = error
     this.mayReconnect = mayReconnect
-    this.#monitor.remove(this)
     this.#notify()
+    this.#monitor.remove(this)
   }
 
   #notify(): void {
@@ -291,7 +291,7 @@ export class CallGuards {
       this.#sweep.run()
     }
     let timer = clock.after(SWEEP_MS, tick)
-    const unsubscribe = replica.events.applied.subscribe(() => this.followUsers())
+    const unsubscribe = replica.events.applied.observe(() => this.followUsers())
     this.#keySets = keySets()
     return () => {
       timer.cancel()
