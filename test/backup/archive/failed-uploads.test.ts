@@ -86,6 +86,7 @@ async function start() {
 
   const put = decodeCommand(new RecordedWrite('k').data)
   return {
+    clock,
     catchUp,
     machine: replica.machine,
     writeNow: () => finish(archiver.writeNow()),
@@ -127,9 +128,10 @@ describe('an archive beside a heavy writer', () => {
     const revision = await node.write()
     let looks = 0
     const written = node.writeNow()
-    // The limit lets an archiver that waits finish too.
     Object.defineProperty(node.machine, 'isBusy', { get: () => ++looks < 1000, configurable: true })
-    await Promise.all([node.write(), written])
+    await node.write()
+    // The archiver checks once per millisecond whether the store has moved on.
+    await Promise.all([node.clock.advance(10), written])
     Reflect.deleteProperty(node.machine, 'isBusy')
     assert.ok(looks < 1000, 'it waited')
     assert.equal((await node.timeline()).end.revision, revision)
