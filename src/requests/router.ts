@@ -11,12 +11,15 @@ import { LargeRead, type LargeReadDeps } from './large-read.ts'
 import { type Completion, type Method, Request, type Responder, type RequestListener } from './request.ts'
 import type { CallerIdentity } from '../kv/access/identity.ts'
 import { type ErrorHandler, rethrow } from '../error-handler.ts'
+import { tooBusy } from '../replica/refusals.ts'
+import { TakeoverQueue } from './takeover-queue.ts'
 
 /** The delay before a request checks for a leader again, in milliseconds. */
 const RETRY_DELAY_MS = 25
 
 export interface RouterDeps extends ForwarderDeps {
-  readonly replica: ForwarderDeps['replica'] & Pick<Replica, 'leaderHint' | 'machine' | 'status' | 'store'>
+  readonly replica: ForwarderDeps['replica'] &
+    Pick<Replica, 'isStopping' | 'leaderHint' | 'machine' | 'status' | 'store'>
   readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
   readonly observer: RequestListener
   readonly clock: Clock
@@ -37,6 +40,7 @@ export class Router implements Completion {
   readonly #node: Parameters<Method<unknown, unknown>['execute']>[1]
   readonly #forwarder: Forwarder
   readonly #largeReads: LargeReadDeps | undefined
+  readonly #takeover: TakeoverQueue
 
   constructor(deps: RouterDeps) {
     this.observer = deps.observer
@@ -51,6 +55,7 @@ export class Router implements Completion {
       request.budgetSlot?.release()
       deps.observer.finished(request)
     })
+    this.#takeover = new TakeoverQueue(deps, (request) => this.#attempt(request))
     const { budget, clock } = deps
     this.#largeReads = budget && { budget, clock, attempt: (request) => this.#attempt(request) }
   }
@@ -82,6 +87,8 @@ export class Router implements Completion {
     if (request.caller.authorization !== undefined || request.caller.peerName !== undefined)
       request.authenticatedAt = replica.applied.index
     try {
+      if (request.caller.authorization !== undefined && this.#takeover.mustWait(request))
+        return this.#defer(request)
       const user = callers.userOf(request.caller)
       const running =
         user instanceof Promise
@@ -91,6 +98,12 @@ export class Router implements Completion {
     } catch (error) {
       request.abort(error)
     }
+  }
+
+  #defer(request: Request): void {
+    if (!this.#takeover.isFull) return this.#takeover.add(request)
+    this.observer.attempted(request)
+    this.#finish(request, tooBusy())
   }
 
   #route(request: Request, user: CallerIdentity): Promise<void> | void {

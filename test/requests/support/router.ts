@@ -54,7 +54,10 @@ export function hostOf(
   const { channels = { to: () => assert.fail('there is no other node') } } = deps
   const replica = {
     store: deps.store as Store,
-    machine: {} as StateMachine,
+    isStopping: false,
+    get machine() {
+      return { applied: { term: leader()?.term } } as StateMachine
+    },
     applied: deps.applied ?? new TestLog(),
     cluster: { clusterId: CLUSTER, ancestors: deps.ancestors ?? [] },
     memberChanges: { clientAddresses: () => [] } as unknown as ExchangeHost['replica']['memberChanges'],
