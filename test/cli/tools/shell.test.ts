@@ -194,6 +194,10 @@ describe('the shell history', () => {
       'user add ada x',
       'user --json password ada x',
       'get a --token=x',
+      'user revoke-token x',
+      'issuer explain x',
+      `user revoke YWRh.1800000000+.${'A'.repeat(43)}`,
+      `explain eyJh.eyJz.${'A'.repeat(86)}`,
       'user grant ada root',
     ])
     assert.deepEqual(loadHistory(path), ['user grant ada root'])

@@ -235,7 +235,10 @@ const MAX_HISTORY_LINES = 1000
 
 /** Matches lines that may contain a password or token. These are not saved. */
 const HAS_SECRET =
-  /(?:^|\s)(?:user\s(?:.*\s)?(?:add|password|passwd)\s|issuer\s(?:.*\s)?explain\s|--(?:user|token)[\s=])/
+  /(?:^|\s)(?:user\s(?:.*\s)?(?:add|password|passwd|revoke-token)\s|issuer\s(?:.*\s)?explain\s|--(?:user|token)[\s=])/
+
+/** Matches one of Balsa's tokens or a JSON Web Token, even after a mistyped command. */
+const HAS_TOKEN = /[\w-]\.(?:\d{10}\+?|eyJ[\w-]+)\.[\w-]{43}/
 
 /** The path of the shell's history file: in XDG_STATE_HOME if set, otherwise in the home directory, if any. */
 export function historyFile(env: Readonly<Record<string, string | undefined>>): string | undefined {
@@ -259,7 +262,7 @@ export function saveHistory(path: string, lines: readonly string[]): void {
   try {
     mkdirSync(dirname(path), { recursive: true })
     const text = lines
-      .filter((line) => !HAS_SECRET.test(line))
+      .filter((line) => !HAS_SECRET.test(line) && !HAS_TOKEN.test(line))
       .slice(0, MAX_HISTORY_LINES)
       .reverse()
       .join('\n')
