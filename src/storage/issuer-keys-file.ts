@@ -4,17 +4,22 @@ import type { Disk } from './disk.ts'
 
 export const ISSUER_KEYS_FILE = 'issuer-keys'
 
+export interface SavedKeys extends FetchedKeys {
+  /** The keys that the issuer no longer publishes, as a JSON Web Key Set. */
+  readonly withdrawn?: string
+}
+
 type Files = Pick<Disk, 'readFile' | 'replaceFile'>
 
 /** The public keys last fetched from each issuer of tokens, for a node that starts while an issuer is down. */
 export class IssuerKeysFile {
   /** The contents when the file was opened, by a hash of the issuer's settings. */
-  readonly sets: ReadonlyMap<string, FetchedKeys>
+  readonly sets: ReadonlyMap<string, SavedKeys>
   readonly #disk: Files
   #pendingWrite: Promise<void> = Promise.resolve()
   #isClosed = false
 
-  private constructor(disk: Files, sets: ReadonlyMap<string, FetchedKeys>) {
+  private constructor(disk: Files, sets: ReadonlyMap<string, SavedKeys>) {
     this.#disk = disk
     this.sets = sets
   }
@@ -22,12 +27,12 @@ export class IssuerKeysFile {
   /** The file is only a cache, so it counts as empty if it is unreadable or corrupt. */
   static async open(disk: Files): Promise<IssuerKeysFile> {
     const bytes = await disk.readFile(ISSUER_KEYS_FILE).catch(() => undefined)
-    const entries = Object.entries(Object(bytes && decodeChecked(bytes)) as Record<string, FetchedKeys>)
-    return new IssuerKeysFile(disk, new Map(entries.filter(([, set]) => isFetchedKeys(set))))
+    const entries = Object.entries(Object(bytes && decodeChecked(bytes)) as Record<string, SavedKeys>)
+    return new IssuerKeysFile(disk, new Map(entries.filter(([, set]) => isSavedKeys(set))))
   }
 
   /** Rejects with DiskError or DiskFullError. Does nothing after `close`, because a fetch can outlast the node. */
-  replace(sets: ReadonlyMap<string, FetchedKeys>): Promise<void> {
+  replace(sets: ReadonlyMap<string, SavedKeys>): Promise<void> {
     if (this.#isClosed) return Promise.resolve()
     const bytes = encodeChecked(Object.fromEntries(sets))
     // Writes are serialized because they share a temporary file.
@@ -43,6 +48,6 @@ export class IssuerKeysFile {
   }
 }
 
-function isFetchedKeys(set: Partial<FetchedKeys> | null): boolean {
+function isSavedKeys(set: Partial<SavedKeys> | null): boolean {
   return typeof set?.jwks === 'string' && Number.isSafeInteger(set.fetchedAtMs)
 }

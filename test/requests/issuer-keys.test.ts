@@ -142,7 +142,7 @@ describe("a change of an issuer's keys", { concurrency: true }, () => {
     assert.equal(node.immediate(a), 'UNAUTHENTICATED')
     assert.equal(node.tokens.keyRing.findings[0]?.hasKeys, false)
     await node.restart('')
-    assert.equal(await node.login(a), 'UNAVAILABLE')
+    assert.equal(await node.login(a), 'UNAUTHENTICATED')
     await node.refresh(setOf(a))
     assert.deepEqual(node.tokens.keyRing.findings, [])
   })
@@ -158,6 +158,11 @@ describe("a change of an issuer's keys", { concurrency: true }, () => {
     node.peers = [{ jwks: setOf(a, b), fetchedAtMs: 1e12 }]
     await node.refresh('')
     assert.equal(await node.login(b), 'UNAUTHENTICATED')
+    await node.restart('')
+    assert.equal(await node.login(b), 'UNAUTHENTICATED')
+    node.peers.push({ jwks: setOf(), fetchedAtMs: node.clock.now() })
+    await node.refresh('')
+    assert.equal(await node.login(a), 'UNAUTHENTICATED', "the outdated peer hides no other peer's set")
   })
 })
 

@@ -3,6 +3,7 @@ import type { JWK } from 'jose'
 import type { Logger } from 'pino'
 import { type Clock, sleep, timeOfDay, waitAtMost } from '../../clock.ts'
 import type { Finding } from '../../health/findings.ts'
+import type { SavedKeys } from '../../storage/issuer-keys-file.ts'
 import type { FetchedKeys, Issuer } from '../../wire/issuers.ts'
 import { printable } from './claims.ts'
 import { includesKey, signingKeysIn } from './key-set.ts'
@@ -43,7 +44,7 @@ export class IssuerKeys {
   /** The same array for as long as the keys stay the same. Undefined while they are unknown. */
   keys: readonly JWK[] | undefined
   /** Lets the node refuse their tokens definitely, even while it cannot check for new keys. */
-  withdrawn: readonly JWK[] = []
+  withdrawn: readonly JWK[]
   latest: FetchedKeys | undefined
   /** Why the last fetch failed, if it did. */
   problem: string | undefined
@@ -53,11 +54,12 @@ export class IssuerKeys {
   #attemptedAt = -Infinity
   #fetch: Promise<void> | undefined
 
-  constructor(issuer: Issuer, deps: IssuerKeysDeps, saved: FetchedKeys | undefined, onChange: () => void) {
+  constructor(issuer: Issuer, deps: IssuerKeysDeps, saved: SavedKeys | undefined, onChange: () => void) {
     this.id = keySourceId(issuer)
     this.#issuer = issuer
     this.#deps = deps
     this.#onChange = onChange
+    this.withdrawn = signingKeysIn(saved?.withdrawn ?? '') ?? []
     if (issuer.jwks !== '') this.keys = signingKeysIn(issuer.jwks) ?? []
     else if (saved !== undefined && this.#adopt(saved, 'disk'))
       this.ready = waitAtMost(deps.clock, FIRST_FETCH_MS, this.refresh())
@@ -112,11 +114,12 @@ export class IssuerKeys {
 
   async #loadFromPeers(): Promise<void> {
     const sets = await this.#deps.fetchFromPeers(this.id)
-    const [newest] = sets.toSorted((a, b) => b.fetchedAtMs - a.fetchedAtMs)
-    if (newest === undefined || newest.fetchedAtMs <= (this.latest?.fetchedAtMs ?? -1)) return
     // A peer whose clock is ahead must not bring a withdrawn key back.
-    if (!signingKeysIn(newest.jwks)?.some((key) => includesKey(this.withdrawn, key)))
-      this.#adopt(newest, 'peer')
+    const newest = sets
+      .filter(({ fetchedAtMs }) => fetchedAtMs > (this.latest?.fetchedAtMs ?? -1))
+      .sort((a, b) => b.fetchedAtMs - a.fetchedAtMs)
+      .find(({ jwks }) => signingKeysIn(jwks)?.every((key) => !includesKey(this.withdrawn, key)))
+    if (newest !== undefined) this.#adopt(newest, 'peer')
   }
 
   /** Returns false, and changes nothing, if the set is garbled. */

@@ -1,6 +1,6 @@
 import type { Finding } from '../../health/findings.ts'
-import type { IssuerKeysFile } from '../../storage/issuer-keys-file.ts'
-import type { FetchedKeys, Issuer } from '../../wire/issuers.ts'
+import type { IssuerKeysFile, SavedKeys } from '../../storage/issuer-keys-file.ts'
+import type { Issuer } from '../../wire/issuers.ts'
 import { IssuerKeys, type IssuerKeysDeps, keySourceId } from './issuer-keys.ts'
 
 const SAVE_RETRY_MS = 15_000
@@ -20,7 +20,7 @@ export class KeyRing {
   /** By the issuer's name. */
   #sources = new Map<string, IssuerKeys>()
   /** By `keySourceId`. Ahead of the file while a write is pending or has failed. */
-  readonly #saved: Map<string, FetchedKeys>
+  readonly #saved: Map<string, SavedKeys>
   #mayHaveUnused = true
   #retryAt: number | undefined
 
@@ -64,9 +64,9 @@ export class KeyRing {
 
   #keysChanged(id: string): void {
     // A fetch can outlast its issuer.
-    const latest = this.find(id)?.latest
+    const { latest, withdrawn } = this.find(id) ?? {}
     if (latest === undefined) return
-    this.#saved.set(id, latest)
+    this.#saved.set(id, { ...latest, withdrawn: JSON.stringify({ keys: withdrawn }) })
     this.#save()
   }
 
