@@ -107,6 +107,8 @@ const CLIENT_CALLS: Readonly<Record<string, readonly Call[]>> = {
   changeRights: changes.filter(([change]) => 'role' in change! && !('user' in change || 'issuer' in change)),
   accessControl: [[{ own: false }]],
   rights: [[{ own: false }]],
+  withdrawTokenKey: [['a', CALL]],
+  refuseOldTokens: [[CALL]],
   revokeToken: [['a.1.b', CALL]],
   issueToken: [[{ ttlMs: 1000 }]],
   transferLeader: [['m', CALL]],
@@ -126,7 +128,13 @@ const KEYV_CALLS: Readonly<Record<string, readonly Call[]>> = {
 }
 
 /** These are refused even when correct, because the node has no access control and no member `m`. */
-const REFUSED: readonly string[] = ['issueToken', 'revokeToken', 'transferLeader', 'changeMembers']
+const REFUSED: readonly string[] = [
+  'issueToken',
+  'revokeToken',
+  'withdrawTokenKey',
+  'transferLeader',
+  'changeMembers',
+]
 
 /** Ends a call of `lead`. */
 class Elected extends Error {}

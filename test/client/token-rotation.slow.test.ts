@@ -72,6 +72,18 @@ describe('a client whose token is withdrawn', () => {
     assert.ok(keys.includes((await waiter).key))
   })
 
+  it('loses its lock if only the permission is gone, although its lease could be renewed', async () => {
+    await balsa('role add jobs')
+    await balsa('role grant jobs readwrite job/ --prefix')
+    await balsa('issuer bind sso --claim team=jobs --role jobs')
+    writeFileSync(tokenFile, await provider.sign({ team: 'jobs' }))
+    await using client = new BalsaClient(options)
+    const { signal } = await client.lock('job', { ttlMs: 3_600_000 })
+    await balsa('role revoke jobs job/ --prefix')
+    await until('the lock is lost', () => signal.aborted)
+    assert.equal((signal.reason as BalsaError).code, 'PERMISSION_DENIED')
+  })
+
   it('keeps a mirror current', async () => {
     let token = rotate()
     await using client = new BalsaClient({ ...options, login: { getToken: () => token } })

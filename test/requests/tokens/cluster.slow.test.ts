@@ -234,9 +234,7 @@ describe('revoking a token', () => {
     while (chain.length < MAX_TOKEN_IDS + 2) chain.push(await issue(node, { token: chain.at(-1)! }))
     await using ann = clientOf(node, { ...ROOT, user: 'ann' })
     await assert.rejects(ann.revokeToken(chain[0]!), { code: 'PERMISSION_DENIED' })
-    await assert.rejects(ann.changeAccessControl({ action: 'refuseOldTokens' }), {
-      code: 'PERMISSION_DENIED',
-    })
+    await assert.rejects(ann.refuseOldTokens(), { code: 'PERMISSION_DENIED' })
     const { token } = await ann.issueToken()
     for (const wrong of ['a.b.c', token.slice(0, -4), token.replace('.', '.1')])
       await assert.rejects(ann.revokeToken(wrong), { code: 'INVALID_ARGUMENT' })

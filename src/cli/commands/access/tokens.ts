@@ -1,12 +1,11 @@
 import type { Command } from 'commander'
-import type { TokenChange } from '../../../client/tokens.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode } from '../../failure.ts'
 import { durationOption } from '../../input/option-values.ts'
 import { readText } from '../../input/text-input.ts'
 import { formatTable } from '../../output/columns.ts'
 import { createColors } from '../../output/terminal.ts'
-import { printResult, printTable, withClient } from '../../with-client.ts'
+import { type Call, printResult, printTable, withClient } from '../../with-client.ts'
 
 /** `balsa user token`: prints only the token, so that scripts can use the output directly. */
 export function addToken(user: Command, invocation: Invocation): void {
@@ -30,7 +29,7 @@ export function addRevokeToken(user: Command, invocation: Invocation): void {
     .argument('<token>', 'the token, or "-" to read it from standard input')
   command.action(async (given: string) => {
     const token = given === '-' ? await readText('-', invocation.context) : given
-    await submit(command, invocation, { action: 'revokeToken', token: token.trim() })
+    await submit(command, invocation, (client, options) => client.revokeToken(token.trim(), options))
   })
 }
 
@@ -59,16 +58,22 @@ export function addTokenKeys(auth: Command, invocation: Invocation): void {
     .command('withdraw-key')
     .description("revoke all tokens that a node's key has signed")
     .argument('<id>', 'key id from `balsa auth keys`')
-  withdraw.action((id: string) => submit(withdraw, invocation, { action: 'withdrawTokenKey', id }))
+  withdraw.action((id: string) =>
+    submit(withdraw, invocation, (client, options) => client.withdrawTokenKey(id, options)),
+  )
   const refuse = auth
     .command('refuse-old-tokens')
     .description('permanently refuse the old kind of token, which a backup can forge')
-  refuse.action(() => submit(refuse, invocation, { action: 'refuseOldTokens' }))
+  refuse.action(() => submit(refuse, invocation, (client, options) => client.refuseOldTokens(options)))
 }
 
-function submit(command: Command, invocation: Invocation, change: TokenChange): Promise<void> {
+function submit(
+  command: Command,
+  invocation: Invocation,
+  change: (client: Call['client'], options: { readonly timeoutMs: number }) => Promise<void>,
+): Promise<void> {
   return withClient(command, invocation, async (call) => {
-    await call.client.changeAccessControl(change, { timeoutMs: call.options.timeoutMs })
+    await change(call.client, { timeoutMs: call.options.timeoutMs })
     await printResult(call, {}, 'OK')
     return ExitCode.Ok
   })
