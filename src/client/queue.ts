@@ -47,7 +47,7 @@ export type QueueOptions = LockOptions
 
 export interface LockOptions {
   /**
-   * How many may hold the lock at a time, up to 1,000. A caller whose number differs from the holders' fails with
+   * The number of callers that may hold the lock at a time, up to 1,000. A caller whose number differs from the holders' fails with
    * INVALID_ARGUMENT. Default: 1.
    */
   readonly permits?: number | undefined
@@ -57,7 +57,7 @@ export interface LockOptions {
    */
   readonly ttlMs?: number | undefined
   /**
-   * How long to wait for other holders before failing with LOCKED, in milliseconds. 0 tries once. Default: no limit.
+   * The time to wait for other holders before failing with LOCKED, in milliseconds. 0 tries once. Default: no limit.
    */
   readonly waitMs?: number | undefined
   /**
