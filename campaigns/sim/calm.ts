@@ -33,7 +33,7 @@ export class CalmCluster {
   /** Creates a library client on its own machine. */
   client(name: string, readFrom?: ReadFrom): BalsaClient {
     const { events, ids } = this.world
-    return createClient(new Process(name, events), this.world, ids, Rng.of(1, name), undefined, readFrom)
+    return createClient(new Process(name, events), this.world, ids, Rng.of(1, name), undefined, { readFrom })
   }
 
   /** Advances virtual time. */

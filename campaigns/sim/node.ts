@@ -92,8 +92,10 @@ export interface NodeSetup {
   readonly clusterName: string
   /** The highest feature level that it supports before its upgrade, if the plan includes one. */
   readonly oldLevel: number
-  /** Replaces authentication. */
+  /** Replaces authentication, except for bearer tokens. */
   readonly userOf: (caller: Caller) => CallerIdentity
+  /** Connects a process to the issuers of tokens. Required if the cluster has one whose keys are fetched. */
+  readonly issuerIoOf?: ((process: Process) => Environment['issuerIo']) | undefined
   /** If true, clients cannot reach it. Default: false. */
   readonly isHidden?: boolean
 }
@@ -119,6 +121,7 @@ export class SimulatedNode {
   readonly disk: SimulatedDisk
   readonly #world: NodeHost
   readonly #userOf: NodeSetup['userOf']
+  readonly #issuerIoOf: NodeSetup['issuerIoOf']
   readonly #isHidden: boolean
   #config: NodeConfig
   readonly #rng: Rng
@@ -152,13 +155,14 @@ export class SimulatedNode {
   constructor(
     world: NodeHost,
     id: NodeId,
-    { clusterName, oldLevel, userOf, isHidden = false } = DEFAULT_SETUP,
+    { clusterName, oldLevel, userOf, issuerIoOf, isHidden = false } = DEFAULT_SETUP,
   ) {
     const { plan, events, trace } = world
     this.id = id
     this.#world = world
     this.#config = configOf(world, id, clusterName)
     this.#userOf = userOf
+    this.#issuerIoOf = issuerIoOf
     this.#isHidden = isHidden
     this.#supportedLevel = plan.upgrades.has(id) ? oldLevel : NEWEST_LEVEL
     this.#rng = Rng.of(plan.seed, `node ${id}`)
@@ -486,6 +490,7 @@ export class SimulatedNode {
       {
         ...environmentOf(this.#config, loaded, process, network),
         ...this.storesOf?.(process),
+        issuerIo: this.#issuerIoOf?.(process),
         seed: this.#rng.below(2 ** 32),
         randomBytes: (count) => this.#idRng.bytes(count),
         featureLevel: this.#isHeld ? NEWEST_LEVEL : this.#supportedLevel,
@@ -526,7 +531,9 @@ export class SimulatedNode {
           },
         }),
       Callers: class extends Callers {
-        override userOf = userOf
+        override userOf(caller: Caller): CallerIdentity | Promise<CallerIdentity> {
+          return caller.authorization?.startsWith('Bearer ') ? super.userOf(caller) : userOf(caller)
+        }
       },
       RequestObserver: class extends RequestObserver {
         override attempted(request: Request): void {

@@ -123,6 +123,7 @@ class Run {
     this.#expectIdleSessionsClosed()
     this.#expectResponses()
     this.#expectUnusedBudgets()
+    this.#expectTokens()
     this.#expectRecovery()
     this.#expectAgreement()
     this.#expectWatchersCaughtUp()
@@ -347,6 +348,19 @@ class Run {
     const leaking = () => nodes.find(({ budget }) => budget?.isUnused === false)
     if (!this.#within(RECOVERY_MS, () => leaking() === undefined))
       this.#world.broken('operations end', `${leaking()?.id} never released its response budget`)
+  }
+
+  /** Tokens are issued, accepted, revoked and replaced on every node. */
+  #expectTokens(): void {
+    const world = this.#world
+    const tokens = world.swarm?.tokens
+    if (tokens === undefined || world.breach !== undefined) return
+    world.swarm!.operator.freesAllDisks = true
+    tokens.probe().catch((error: unknown) => world.threw(error))
+    runMicrotasks()
+    // Its writes may need remedies for low memory, as in `#expectService`, and more than once.
+    if (!this.#within(2 * REMEDY_MS + HOLD_MS, () => tokens.isDone))
+      world.broken('liveness', `after the faults, ${tokens.problem}`)
   }
 
   /** After the remaining remedies, the archive and the standby reach the present, and every condition clears. */

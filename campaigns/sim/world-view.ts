@@ -1,4 +1,5 @@
 import type { Operation, CommandResult } from '../../src/kv/types.ts'
+import type { NodeId } from '../../src/raft/types.ts'
 import type { AccessChange } from '../../src/wire/access-control.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 import type { FaultTarget } from './faults/fault.ts'
@@ -16,6 +17,7 @@ export interface WorldView extends Stage, FaultTarget, NodeHost {
   readonly ledger: Ledger
   readonly locks: readonly WatchedLock[]
   readonly watches: Map<string, number>
+  readonly leader: NodeId | undefined
   readonly leaderNode: SimulatedNode | undefined
   changeRights(change: AccessChange): void
   writeAsRoot(operation: Operation): Promise<CommandResult | undefined>

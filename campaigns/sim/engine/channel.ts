@@ -1,3 +1,4 @@
+import type { Field } from '../../../src/rpc/http2/hpack.ts'
 import type { Dial, MessageStream, StreamStatus } from '../../../src/rpc/message-stream.ts'
 import { status } from '../../../src/rpc/status.ts'
 import type { PeerChannel } from '../../../src/requests/peer-channels.ts'
@@ -6,13 +7,16 @@ import { callOver } from './unary.ts'
 const CLOSED: StreamStatus = Object.freeze({ code: status.UNAVAILABLE, details: 'the channel was closed' })
 
 /** A channel to a peer over the simulated network. */
-export function simulatedChannel(dial: Dial, address: string): PeerChannel {
+export function simulatedChannel(
+  dialWith: (headers?: readonly Field[]) => Dial,
+  address: string,
+): PeerChannel {
   /** Active streams and calls, each with a callback that reports its failure. */
   const open = new Map<Pick<MessageStream, 'abort'>, () => void>()
   return {
     address,
-    stream(path, listener) {
-      const stream = dial(address, path, {
+    stream(path, listener, headers) {
+      const stream = dialWith(headers)(address, path, {
         message: (bytes) => listener.message(bytes),
         left: (bytes) => listener.left?.(bytes),
         closed: (reason) => open.delete(stream) && listener.closed(reason),
@@ -21,7 +25,7 @@ export function simulatedChannel(dial: Dial, address: string): PeerChannel {
       return stream
     },
     call(path, request, _timeoutMs, listener, headers = []) {
-      const call = callOver(dial, address, path, request, headers, {
+      const call = callOver(dialWith(), address, path, request, headers, {
         succeeded: (response, trailers) => open.delete(call) && listener.succeeded(response, trailers),
         failed: (reason, trailers) => open.delete(call) && listener.failed(reason, trailers),
       })

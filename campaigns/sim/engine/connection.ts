@@ -134,6 +134,8 @@ export class End implements IncomingStream {
   /** Bytes that were sent but not yet read by the other side. */
   unsentBytes = 0
   readonly full = false
+  /** On the accepting side, the dialer's header. */
+  authorization: string | undefined
   /** The earliest time at which the next frame may arrive, which preserves order. */
   #lastArrival = 0
   /** Arrivals held back by a blocked link. */

@@ -6,7 +6,8 @@ import type { AcceptedStream } from '../../../src/rpc/accepted-stream.ts'
 import { NodeBacklog } from '../../../src/rpc/backlog.ts'
 import { ClientAccounts } from '../../../src/rpc/client-accounts.ts'
 import { Headers } from '../../../src/rpc/http2/headers.ts'
-import type { StreamHandler } from '../../../src/rpc/message-stream.ts'
+import type { Field } from '../../../src/rpc/http2/hpack.ts'
+import type { Dial, StreamHandler } from '../../../src/rpc/message-stream.ts'
 import type { AcceptedConnection } from '../../../src/rpc/open-connections.ts'
 import { Scheduler } from '../../../src/scheduler.ts'
 import type { AssembledNode, Environment } from '../../../src/server/assembly.ts'
@@ -32,7 +33,8 @@ export function environmentOf(
   clock: Clock = process.clock,
 ): Omit<Environment, 'seed'> {
   const nodeHeader = nodeHeaderOf({ id: config.id, incarnation: directory.identity.incarnation })
-  const dialCalls = network.dialer(process, CLIENT_STALL_TIMEOUT_MS, [[NODE_HEADER, nodeHeader]])
+  const dialWith = (headers: readonly Field[] = []): Dial =>
+    network.dialer(process, CLIENT_STALL_TIMEOUT_MS, [[NODE_HEADER, nodeHeader], ...headers])
   return {
     clock,
     scheduler: new Scheduler(clock),
@@ -45,7 +47,7 @@ export function environmentOf(
     accounts: new ClientAccounts(clock),
     backlog: new NodeBacklog(config.responseBytes, clock),
     dial: network.dialer(process, config.electionMs * 1.5),
-    openChannel: (address) => simulatedChannel(dialCalls, address),
+    openChannel: (address) => simulatedChannel(dialWith, address),
     archiveIo: { journal: { written: Promise.resolve(), read: async () => [], append() {}, remove() {} } },
   }
 }

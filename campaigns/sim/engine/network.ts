@@ -136,6 +136,7 @@ export class Network {
       connection.break(`${address} refused the connection`)
     } else {
       const far = connection.established(listener.process)
+      far.authorization = headers.find(([name]) => name === 'authorization')?.[1]
       listener.process.deliver(() => listener.handler(far, headers))
     }
   }

@@ -1,4 +1,4 @@
-import { needsLeader } from '../../../src/rpc/caller-headers.ts'
+import { isFromNode, needsLeader } from '../../../src/rpc/caller-headers.ts'
 import type { CallListener } from '../../../src/rpc/channel.ts'
 import { Headers } from '../../../src/rpc/http2/headers.ts'
 import { encodeHeaders, type Field, HeaderDecoder } from '../../../src/rpc/http2/hpack.ts'
@@ -64,6 +64,7 @@ export function serveCalls(
 class SimulatedCall extends CountedCall implements UnaryCall {
   readonly path: string
   readonly forwarded: boolean
+  readonly isNode: boolean
   readonly deadline = Infinity
   readonly needsLeader: boolean
   readonly address: string | undefined
@@ -81,6 +82,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
     this.path = path
     this.request = request
     this.forwarded = forwarded
+    this.isNode = forwarded && isFromNode(headers)
     this.address = forwarded ? undefined : stream.address
     this.authorization = headers.get('authorization')
     this.needsLeader = needsLeader(headers)

@@ -1,4 +1,5 @@
 import { type AccessControl, ROOT } from '../../../src/kv/access/access-control.ts'
+import { Level } from '../../../src/kv/feature-level.ts'
 import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../../src/raft/types.ts'
 import type { Permission, AccessChange } from '../../../src/wire/access-control.ts'
@@ -7,6 +8,8 @@ import { NO_BYTES } from '../../../src/wire/protobuf.ts'
 import { Rng } from '../engine/rng.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import type { NodeSetup } from '../node.ts'
+import { ROTATING_ISSUER } from '../tokens/issuer.ts'
+import { BEARER, passwordHashOf } from '../tokens/model.ts'
 import type { WorldView } from '../world-view.ts'
 import { EXPIRED_TOKEN, externalIdentity } from '../../../src/kv/access/identity.ts'
 import { bindingId } from '../../../src/kv/access/issuers.ts'
@@ -30,9 +33,9 @@ const GUARDED = range(GUARDED_PREFIX, 'passing!', true)
 const PERMANENT = [range('', '', false), range('a', 'p', true), range('probe', 'q', true)]
 
 const ISSUER: Issuer = { ...NO_ISSUER, name: 'sso', url: 'urn:sso', audience: 'balsa', jwks: '{"keys":[]}' }
-const bindingFor = (role: string): Binding => ({
+const bindingFor = (role: string, subject = APP): Binding => ({
   role,
-  claims: [{ name: 'sub', value: APP, isPrefix: false }],
+  claims: [{ name: 'sub', value: subject, isPrefix: false }],
 })
 
 /** An application with a token has both roles. The binding of the second, which may write guarded keys, comes and goes. */
@@ -59,11 +62,17 @@ export class SimulatedAccess {
   }
 
   /**
-   * Passwords and signatures are checked on other threads, so callers are identified by their machines, or by a bare
+   * Passwords are checked on other threads, so callers without a token are identified by their machines, or by a bare
    * name.
    */
-  readonly userOf: NodeSetup['userOf'] = ({ address = '', authorization }) => {
-    if (authorization === ROOT || address.startsWith('operator') || address.startsWith(STANDBY_SITE))
+  readonly userOf: NodeSetup['userOf'] = ({ address = '', authorization, isNode }) => {
+    if (authorization === BEARER) return BEARER
+    if (
+      isNode ||
+      authorization === ROOT ||
+      address.startsWith('operator') ||
+      address.startsWith(STANDBY_SITE)
+    )
       return ROOT
     const runner = this.#world.plan.swarm!.taskRunners.find((name) => address.startsWith(name))
     if (runner !== undefined) return this.#expired.has(runner) ? EXPIRED_TOKEN : runner
@@ -85,8 +94,12 @@ export class SimulatedAccess {
 
   start(): void {
     const world = this.#world
-    const accessControl = world.leaderNode?.replica?.accessControl
-    const [step] = accessControl === undefined ? [] : missingSteps(accessControl, world.plan.swarm!)
+    const machine = world.leaderNode?.replica?.machine
+    const accessControl = machine?.accessControl
+    const [step] =
+      machine === undefined
+        ? []
+        : [...missingSteps(machine.accessControl, world.plan.swarm!), ...this.#missingForTokens(machine)]
     const change = step ?? (accessControl && this.#nextChange(accessControl))
     if (change !== undefined) this.#propose(change)
     world.events.after(accessControl && !step ? this.#rng.exponential(800) : 100, () => this.start())
@@ -98,15 +111,34 @@ export class SimulatedAccess {
 
   applied({ data, index, kind }: LogEntry, result: ApplyResult, { accessControl }: StateMachine): void {
     if (kind === EntryKind.Session && 'code' in result && result.code !== 'SESSION_EXPIRED') {
-      // Only changes without a valid login may be refused.
+      // Only changes without a valid login, whose stored form starts with a space, may be refused.
       const { byLeader, type, user } = decodeSessionChange(data)
-      if (type === 'close' && (byLeader === true || (user !== undefined && user !== EXPIRED_TOKEN.stored)))
+      if (type === 'close' && (byLeader === true || (user !== undefined && !user.startsWith(' '))))
         this.#world.broken('permissions', `entry ${index} could not close a session: ${result.message}`)
     }
     const isForbidden = this.#hasGuardedChange && accessControl.enabled && !this.#isGranted(accessControl)
     this.#hasGuardedChange = false
     if (isForbidden && kind === EntryKind.Command && decodeCommand(data).user !== ROOT)
       this.#world.broken('permissions', `entry ${index} changed a key that its user may not write`)
+  }
+
+  #missingForTokens({ accessControl, featureLevel }: StateMachine): Change[] {
+    const user = accessControl.user(BEARER)
+    if (user === undefined)
+      return [
+        {
+          action: 'addUser',
+          user: BEARER,
+          password: passwordHashOf(Rng.of(this.#world.plan.seed, 'password')),
+        },
+      ]
+    if (user.roles.length === 0) return [{ action: 'grantRole', user: BEARER, role: APP }]
+    if (featureLevel < Level.Issuers) return []
+    const issuer = stored(accessControl, ROTATING_ISSUER)
+    if (issuer === undefined) return [{ action: 'setIssuer', issuer: ROTATING_ISSUER }]
+    return issuer.bindings.length > 0
+      ? []
+      : [{ action: 'bind', issuer: { ...issuer, bindings: [bindingFor(APP, BEARER)] } }]
   }
 
   #propose(change: Change): void {
@@ -160,7 +192,7 @@ function missingSteps(accessControl: AccessControl, { hasIssuer, taskRunners }: 
         has(accessControl, GUARDED, GUARDED_ROLE),
         { action: 'grantPermission', role: GUARDED_ROLE, permission: GUARDED },
       ],
-      [accessControl.table.issuers !== undefined, { action: 'setIssuer', issuer: ISSUER }],
+      [stored(accessControl, ISSUER) !== undefined, { action: 'setIssuer', issuer: ISSUER }],
       [isBound(accessControl, APP), bindingChange('bind', APP)],
     )
   return steps.flatMap(([isDone, change]) => (isDone ? [] : [change]))
@@ -170,8 +202,12 @@ function bindingChange(action: 'bind' | 'unbind', role: string): Change {
   return { action, issuer: { ...NO_ISSUER, name: ISSUER.name, bindings: [bindingFor(role)] } }
 }
 
-function isBound({ table }: AccessControl, role: string): boolean {
-  return table.issuers?.[0]!.bindings.some((each) => each.role === role) === true
+function stored({ table }: AccessControl, { name }: Issuer): Issuer | undefined {
+  return table.issuers?.find((each) => each.name === name)
+}
+
+function isBound(accessControl: AccessControl, role: string): boolean {
+  return stored(accessControl, ISSUER)?.bindings.some((each) => each.role === role) === true
 }
 
 function has(accessControl: AccessControl, { from }: Permission, role = APP): boolean {

@@ -3,6 +3,7 @@ import type { LogEntry } from '../../../src/raft/types.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import { JobBoard } from '../locks/job-board.ts'
 import { DEFAULT_SETUP, type NodeSetup } from '../node.ts'
+import { SimulatedTokens } from '../tokens/tokens.ts'
 import type { WorldView } from '../world-view.ts'
 import { SimulatedAccess } from './access.ts'
 import { BulkWriter } from './bulk-writer.ts'
@@ -22,6 +23,7 @@ export class Swarm {
   readonly sites: SwarmSites | undefined
   readonly quotas: SimulatedQuotas | undefined
   readonly access: SimulatedAccess | undefined
+  readonly tokens: SimulatedTokens | undefined
   readonly bulkWriter: BulkWriter | undefined
   readonly counters: SimulatedCounters | undefined
   readonly jobs: JobBoard | undefined
@@ -31,9 +33,11 @@ export class Swarm {
     const hasAny = (...wanted: readonly Parameters<typeof features.has>[0][]): boolean =>
       wanted.some((feature) => features.has(feature))
     this.access = hasAny('access-control') ? new SimulatedAccess(world, hasIssuer) : undefined
+    this.tokens = this.access && new SimulatedTokens(world)
     this.setup = {
       ...DEFAULT_SETUP,
       oldLevel,
+      issuerIoOf: (process) => this.tokens?.issuer.ioOf(process),
       ...(this.access && { userOf: this.access.userOf }),
     }
     this.guards = new GuardChecks(world)
@@ -50,6 +54,7 @@ export class Swarm {
     for (const actor of [this.operator, this.sites, this.quotas, this.access, this.bulkWriter, this.counters])
       actor?.start()
     this.#expiryBound?.start()
+    this.tokens?.start()
   }
 
   changed(change: LedgerChange): void {
@@ -63,6 +68,7 @@ export class Swarm {
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void {
     this.quotas?.applied(entry, result, machine)
     this.access?.applied(entry, result, machine)
+    this.tokens?.model.applied(entry.index, machine)
     this.sites?.primary.applied(entry, result, machine, hash)
   }
 }

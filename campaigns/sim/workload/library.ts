@@ -1,7 +1,7 @@
-import type { ReadFrom } from '../../../src/client/arguments.ts'
-import { BalsaClient } from '../../../src/client/client.ts'
+import { BalsaClient, type ClientOptions } from '../../../src/client/client.ts'
 import { UnavailableError } from '../../../src/errors.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
+import type { Dial } from '../../../src/rpc/message-stream.ts'
 import { exchangeMethod, watchMethod } from '../../../src/wire/services.ts'
 import { clientAddress } from '../engine/addresses.ts'
 import type { Rng } from '../engine/rng.ts'
@@ -24,11 +24,13 @@ export function createClient(
   known: readonly NodeId[],
   rng: Rng,
   onWatchProgress?: () => void,
-  readFrom?: ReadFrom,
+  options?: Pick<ClientOptions, 'login' | 'readFrom'>,
 ): BalsaClient {
-  const dial = network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
+  let headers: Readonly<Record<string, string>> = {}
+  const dial: Dial = (...args) =>
+    network.dialer(process, CLIENT_STALL_TIMEOUT_MS, Object.entries(headers))(...args)
   return new BalsaClient(
-    { endpoints: known.map(clientAddress), timeoutMs: plan.timeoutMs, readFrom },
+    { endpoints: known.map(clientAddress), timeoutMs: plan.timeoutMs, ...options },
     {
       connector: {
         connect: (endpoint, listener) => dial(endpoint, exchangeMethod.path, listener),
@@ -53,6 +55,7 @@ export function createClient(
           throw new UnavailableError(`${endpoint} is simulated: use a fault to transfer leadership`)
         },
       },
+      useHeaders: (current) => void (headers = current),
       clock: process.clock,
       random: () => rng.unit(),
     },
