@@ -18,6 +18,7 @@ import { SELF_REPAIR } from './table/self-repair.ts'
 import { SERVING } from './table/serving.ts'
 import { SESSIONS } from './table/sessions.ts'
 import { SNAPSHOTS } from './table/snapshots.ts'
+import { TOKENS } from './table/tokens.ts'
 import { TRANSACTIONS } from './table/transactions.ts'
 import { TRANSFERS } from './table/transfers.ts'
 import type { Mutant } from './mutant.ts'
@@ -43,6 +44,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...LEASES,
   ...JOBS,
   ...PERMISSIONS,
+  ...TOKENS,
   ...SERVING,
   ...RECOVERY,
   ...GUARDS,
