@@ -1,5 +1,8 @@
 import { type Edit, type Mutant, swarm } from '../mutant.ts'
 
+/** In these runs, followers are delayed on purpose. */
+const WITH_LAGGING_NODES = swarm('access-control', 'no mixed-releases', 'no leases', 'no semaphores')
+
 function mutant(name: string, mistake: string, edit: Edit, caughtBy = swarm('access-control')): Mutant {
   return { name: `token-${name}`, mistake, edits: [edit], caughtBy }
 }
@@ -25,11 +28,16 @@ export const TOKENS: readonly Mutant[] = [
     find: `if (keys === source.keys) {`,
     replace: `if (keys === undefined) {`,
   }),
-  mutant('saved-keys-ignored', 'A node that starts during an issuer’s outage ignores the keys on its disk', {
-    file: 'src/requests/issuers/key-ring.ts',
-    find: `new Map(deps.file?.sets)`,
-    replace: `new Map()`,
-  }),
+  mutant(
+    'saved-keys-ignored',
+    'A node that starts during an issuer’s outage ignores the keys on its disk',
+    {
+      file: 'src/requests/issuers/key-ring.ts',
+      find: `new Map(deps.file?.sets)`,
+      replace: `new Map()`,
+    },
+    swarm('access-control', 'no self-repair', 'no read-replicas'),
+  ),
   mutant(
     'keys-not-shared',
     'A node without saved keys does not get them from its peers during an issuer’s outage',
@@ -52,7 +60,7 @@ export const TOKENS: readonly Mutant[] = [
       find: `result === INVALID_TOKEN && this.#isBehind(parsed) ? BEHIND : result`,
       replace: `result`,
     },
-    swarm('access-control', 'no mixed-releases'),
+    WITH_LAGGING_NODES,
   ),
   mutant(
     'accepted-by-new-leader',
@@ -62,6 +70,6 @@ export const TOKENS: readonly Mutant[] = [
       find: `replica.machine.applied.term < term`,
       replace: `replica.machine.applied.term > term`,
     },
-    swarm('access-control', 'no mixed-releases', 'no leases', 'no semaphores'),
+    WITH_LAGGING_NODES,
   ),
 ]

@@ -78,12 +78,12 @@ export class TokenCalls {
         : { type, key: SECRET, value: `secret ${++this.#writes}`, withoutPrevious: true },
     )
     const { enforcement } = model
-    const ownEnd = model.endOf(token)
+    const [wasGood, ownEnd] = [model.isGood(token), model.endOf(token)]
     const wasWithdrawn = this.#trackWithdrawal(token, node)
     const { code, details } = await this.#call(node, path, request, `Bearer ${token.text}`)
     const call = `a ${type} at ${node} with ${this.#describe(token)}`
     world.trace.note(this.#process.name, () => `${call}: ${details}`)
-    if (code === status.UNAUTHENTICATED && model.isGood(token))
+    if (code === status.UNAUTHENTICATED && wasGood && model.isGood(token))
       world.broken('good tokens', `${call} was refused: ${details}`)
     if (enforcement === undefined || enforcement !== model.enforcement) return code
     const end = wasWithdrawn() ? "the issuer's withdrawal" : ownEnd
@@ -121,8 +121,8 @@ export class TokenCalls {
     const [world, model] = [this.#world, this.#model]
     const { issuerKey, kind, revocations } = token
     const call = `a watch at ${node} with ${this.#describe(token)}`
-    // Only a signed token shows a node that it is behind. Without an upgrade, the issuer precedes access control.
-    const mayBeUnknown = kind !== 'signed' && world.plan.upgrades.size > 0
+    // Only a signed token shows a node that it is behind.
+    const mayBeUnknown = kind === 'old' || (kind === 'external' && model.wasIssuerLate)
     if (error?.code === 'UNAUTHENTICATED' && model.isGood(token) && !mayBeUnknown)
       world.broken('good tokens', `${call} was refused: ${error.message}`)
     const delivered = events.at(-1)?.entry.modRevision ?? 0

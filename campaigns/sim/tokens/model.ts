@@ -3,7 +3,7 @@ import { isOldKind, matchesPassword, parseToken } from '../../../src/wire/token.
 import type { Rng } from '../engine/rng.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import type { WorldView } from '../world-view.ts'
-import type { IssuerKey, SimulatedIssuer } from './issuer.ts'
+import { type IssuerKey, ROTATING_ISSUER, type SimulatedIssuer } from './issuer.ts'
 
 /** The user of Balsa's own tokens, and the subject of the issuer's. */
 export const BEARER = 'bearer'
@@ -44,6 +44,8 @@ export class TokenModel {
   replacedPasswords = 0
   /** Undefined while access control is off, and another object each time that it is turned on. */
   enforcement: { readonly revision: number } | undefined
+  /** True if access control was on before the issuer was added, so that a lagging node may refuse its tokens. */
+  wasIssuerLate = false
   readonly #world: WorldView
   readonly #issuer: SimulatedIssuer
   readonly #revocations = new Map<string | undefined, Revocation>()
@@ -60,6 +62,8 @@ export class TokenModel {
     this.#lastIndex = index
     if (accessControl.enabled) this.enforcement ??= { revision: this.#world.ledger.revision }
     else this.enforcement = undefined
+    this.wasIssuerLate ||=
+      accessControl.enabled && !accessControl.table.issuers?.some(({ name }) => name === ROTATING_ISSUER.name)
     const [last, current] = [this.passwords.at(-1), accessControl.user(BEARER)?.password]
     if (current !== undefined && (last === undefined || Buffer.compare(last, current) !== 0))
       this.passwords.push(Uint8Array.from(current))
@@ -87,8 +91,10 @@ export class TokenModel {
   }
 
   /** True if no node can have a reason to refuse it. */
-  isGood({ issuerKey, password, revocations }: Token): boolean {
+  isGood({ issuerKey, kind, password, revocations }: Token): boolean {
     if (issuerKey !== undefined) return !this.#issuer.withdrawn.has(issuerKey)
+    // A follower may apply a new password before the leader does, which the old kind cannot show.
+    if (kind === 'old' && password !== this.replacedPasswords) return false
     return password === this.passwords.length - 1 && !revocations.some(({ isRequested }) => isRequested)
   }
 

@@ -123,19 +123,19 @@ export class SimulatedTokens {
     if (rng.chance(0.7)) issuer.rotate()
     if (rng.chance(0.4)) issuer.withdrawOlderKeys()
     this.#distribute(this.model.addExternal())
-    if (!rng.chance(0.25)) return
+    if (!rng.chance(0.4)) return
     issuer.isDown = true
     this.#world.undoAfter(rng.exponential(4000), () => void (issuer.isDown = false))
   }
 
   async #endTokens(): Promise<void> {
     const [world, rng] = [this.#world, this.#rng]
-    if (rng.chance(0.2)) return this.#changePassword()
+    if (rng.chance(0.3)) return this.#changePassword()
     const tokens = this.model.tokens.filter((each) => originOf(each) === 'own').slice(-RECENT)
     if (tokens.length === 0 || (world.leaderNode?.replica?.machine.featureLevel ?? 0) < Level.SignedTokens)
       return
     const token = rng.pick(tokens)
-    const successor = this.#delaySuccessor()
+    const successor = this.#delayFollower()
     await this.#revoke(rng.pick(token.revocations))
     if (successor === undefined || !world.isInjectingFaults) return void (await this.#use(token))
     world.leaderNode?.transferLeadership(successor)
@@ -144,25 +144,33 @@ export class SimulatedTokens {
     await this.#calls.use(token, successor, 'put')
   }
 
-  /** Sometimes picks a follower to lead before it has applied a revocation, which the planned faults rarely achieve. */
-  #delaySuccessor(): NodeId | undefined {
+  /** May make a follower apply the next change late, which the planned faults rarely do at the right moment. */
+  #delayFollower(): NodeId | undefined {
     const world = this.#world
     const id = this.#rng.pick(world.ids)
     // The checks of leases and locks have time limits that depend on the planned faults.
     const mayDisturb = world.faults.size > 0 && world.plan.leaseHolders + world.plan.lockTakers === 0
-    if (!mayDisturb || id === world.leader || !this.#rng.chance(0.4)) return undefined
+    if (!mayDisturb || id === world.leader) return undefined
     world.node(id).applySlowly(500)
     return id
   }
 
   /** Goes straight to the leader, because a request that the network delays could end the tokens of `probe`. */
   #changePassword(): void {
-    const { model } = this
+    const [world, model] = [this.#world, this.model]
     const earlier = model.passwords.length
     const change = { ...NO_CHANGE, action: 'setPassword', user: BEARER, password: passwordHashOf(this.#rng) }
-    void this.#world.writeAsRoot({ type: 'rights', ...change }).then((result) => {
-      if (result !== undefined) model.replacedPasswords = Math.max(model.replacedPasswords, earlier)
-    })
+    const lagging = this.#delayFollower()
+    // Nothing may wait for this, because it never settles if the leader crashes.
+    world
+      .writeAsRoot({ type: 'rights', ...change })
+      .then(async (result) => {
+        if (result === undefined) return
+        model.replacedPasswords = Math.max(model.replacedPasswords, earlier)
+        const token = await this.#calls.issue(world.leader ?? this.#anyNode())
+        if (token !== undefined) this.#calls.watch(token, lagging ?? this.#anyNode())
+      })
+      .catch((error: unknown) => world.threw(error))
   }
 
   async #revoke(revocation: Revocation): Promise<void> {
