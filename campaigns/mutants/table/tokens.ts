@@ -4,7 +4,7 @@ import { type Edit, type Mutant, swarm } from '../mutant.ts'
 const WITH_LAGGING_NODES = swarm('access-control', 'no mixed-releases', 'no leases', 'no semaphores')
 
 function mutant(name: string, mistake: string, edit: Edit, caughtBy = swarm('access-control')): Mutant {
-  return { name: `token-${name}`, mistake, edits: [edit], caughtBy }
+  return { name: `tokens-${name}`, mistake, edits: [edit], caughtBy }
 }
 
 /** Bugs in the rotation and revocation of tokens. */
@@ -67,7 +67,7 @@ export const TOKENS: readonly Mutant[] = [
     'A new leader authenticates writes before it has applied earlier revocations',
     {
       file: 'src/requests/takeover-queue.ts',
-      find: `replica.machine.applied.term < term`,
+      find: `replica.machine.applied.term !== term`,
       replace: `replica.machine.applied.term > term`,
     },
     WITH_LAGGING_NODES,
