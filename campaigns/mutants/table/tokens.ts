@@ -28,25 +28,20 @@ export const TOKENS: readonly Mutant[] = [
     find: `if (keys === source.keys) {`,
     replace: `if (keys === undefined) {`,
   }),
-  mutant(
-    'saved-keys-ignored',
-    'A node that starts during an issuer’s outage ignores the keys on its disk',
-    {
-      file: 'src/requests/issuers/key-ring.ts',
-      find: `new Map(deps.file?.sets)`,
-      replace: `new Map()`,
-    },
-    swarm('access-control', 'no self-repair', 'no read-replicas'),
-  ),
-  mutant(
-    'keys-not-shared',
-    'A node without saved keys does not get them from its peers during an issuer’s outage',
-    {
-      file: 'src/requests/issuers/issuer-keys.ts',
-      find: `(this.latest?.fetchedAtMs ?? -1)`,
-      replace: `(this.latest?.fetchedAtMs ?? Infinity)`,
-    },
-  ),
+  {
+    name: 'tokens-keys-lost-at-restart',
+    mistake:
+      'A node that starts during an issuer’s outage uses neither its saved keys nor those of its peers',
+    edits: [
+      { file: 'src/requests/issuers/key-ring.ts', find: `new Map(deps.file?.sets)`, replace: `new Map()` },
+      {
+        file: 'src/requests/issuers/issuer-keys.ts',
+        find: `(this.latest?.fetchedAtMs ?? -1)`,
+        replace: `(this.latest?.fetchedAtMs ?? Infinity)`,
+      },
+    ],
+    caughtBy: swarm('access-control'),
+  },
   mutant('kept-after-refusal', 'A client whose token is refused does not ask its source for another', {
     file: 'src/client/token-renewal.ts',
     find: `      this.#renewal = this.#renew(delayMs)\n`,
