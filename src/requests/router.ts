@@ -92,7 +92,9 @@ export class Router implements Completion {
       const user = callers.userOf(request.caller)
       const running =
         user instanceof Promise
-          ? user.then((known) => this.#route(request, known))
+          ? user.then((known) =>
+              this.#takeover.mustWait(request) ? this.#defer(request) : this.#route(request, known),
+            )
           : this.#route(request, user)
       if (running instanceof Promise) running.catch((error) => request.abort(error))
     } catch (error) {

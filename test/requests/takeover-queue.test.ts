@@ -23,10 +23,14 @@ class Node {
   readonly errors: string[] = []
   status = LEADER
   isStopping = false
+  staleUser: string | Promise<string> = 'ann'
   readonly #host = hostOf({
     clock: this.clock,
     store: { write: (_command, request) => void this.written.push([(request as Request).id, request.user]) },
-    callers: { userOf: () => (this.applied.term === 1 ? 'ann' : REVOKED_TOKEN), hasToken: () => true },
+    callers: {
+      userOf: () => (this.applied.term === 1 ? this.staleUser : REVOKED_TOKEN),
+      hasToken: () => true,
+    },
   })
 
   constructor() {
@@ -60,6 +64,18 @@ describe('a node that takes over as leader', () => {
         [1, 2, 3].map((id) => [id, REVOKED_TOKEN]),
       )
     })
+
+  it('holds a write whose check was still running when it was elected', async () => {
+    const node = new Node()
+    node.status = { ...LEADER, role: 'follower' }
+    node.staleUser = Promise.resolve('ann')
+    node.write(1)
+    node.status = LEADER
+    await node.staleUser
+    node.applied.term = 2
+    await node.clock.advance(100)
+    assert.deepEqual(node.written, [[1, REVOKED_TOKEN]])
+  })
 
   it('leaves waiting writes for the store to refuse if it steps down or stops', async () => {
     for (const change of [{ status: { ...LEADER, role: 'follower' } }, { isStopping: true }]) {
