@@ -266,8 +266,9 @@ describe('archiving on a single node', () => {
     const as = (user: string, ...args: string[]) => run('--user', `${user}:long-password`, ...args)
     assert.match(await as('root', 'put', 'e', 'v'), /^0/)
     const records = await archived(client, from, from + 1)
-    assert.equal(accessTable.decode(records.at(-2)!.rights!).users.length, 2)
-    assert.equal(records.at(-1)!.user, 'root')
+    // The node may register its key for tokens at any point after the first user.
+    assert.equal(accessTable.decode(records.findLast(({ rights }) => rights)!.rights!).users.length, 2)
+    assert.equal(records.findLast(({ changes }) => changes.length > 0)!.user, 'root')
     assert.match(await as('web', 'archive', 'stop'), /^[1-9].*needs the root role/)
     assert.match(await as('root', 'archive', 'stop'), new RegExp(`^0 Stopped.*ends at revision ${from + 1}`))
     assert.match(await run('archive', 'status'), /^3 Archiving is off/)
