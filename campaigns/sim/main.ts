@@ -32,7 +32,7 @@
 // - Permissions come and go, and no entry may change a key that its user cannot write.
 // - The leader closes idle sessions that keep too many responses, even those of a deleted user.
 // - An abandoned lease ends within its TTL, two checks and the time of a write, even during a long entry.
-// - Jobs, tasks under locks, leaders and mirrors keep the library's promises: see locks/task-runner.ts.
+// - Jobs, tasks under locks, leaders and mirrors keep the library's promises: see swarm/task-runner.ts.
 // - Rate limits come with a response budget for one range of a few keys. At the end, no response may still hold it.
 //   The budget of watches then holds only a few events.
 //

@@ -53,7 +53,7 @@ import { Callers } from '../../src/requests/callers.ts'
 import { RequestObserver } from '../../src/telemetry/observer.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 import { TIGHT_WATCH_BYTES, TightBudget } from './tight-budget.ts'
-import { type Caller, type IncomingStream } from '../../src/rpc/message-stream.ts'
+import type { Caller, IncomingStream } from '../../src/rpc/message-stream.ts'
 import type { NodeCondition } from '../../src/replica/health/conditions.ts'
 import { status } from '../../src/rpc/status.ts'
 

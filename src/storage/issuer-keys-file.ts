@@ -1,13 +1,8 @@
-import type { FetchedKeys } from '../wire/issuers.ts'
+import type { SavedKeys } from '../wire/issuers.ts'
 import { decodeChecked, encodeChecked } from './checked-file.ts'
 import type { Disk } from './disk.ts'
 
 export const ISSUER_KEYS_FILE = 'issuer-keys'
-
-export interface SavedKeys extends FetchedKeys {
-  /** The keys that the issuer no longer publishes, as a JSON Web Key Set. */
-  readonly withdrawn?: string
-}
 
 type Files = Pick<Disk, 'readFile' | 'replaceFile'>
 

@@ -191,3 +191,8 @@ export const tokenReport: MessageType<TokenReport> = message<TokenReport>({
   enforced: [6, bool],
   bindings: [7, list(bindingReport, 'bindings')],
 })
+
+export interface SavedKeys extends FetchedKeys {
+  /** The keys that the issuer no longer publishes, as a JSON Web Key Set. */
+  readonly withdrawn?: string
+}

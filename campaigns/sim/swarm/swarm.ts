@@ -1,7 +1,7 @@
 import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import type { LogEntry } from '../../../src/raft/types.ts'
 import type { LedgerChange } from '../ledger-types.ts'
-import { JobBoard } from '../locks/job-board.ts'
+import { JobBoard } from './job-board.ts'
 import { DEFAULT_SETUP, type NodeSetup } from '../node.ts'
 import { SimulatedTokens } from '../tokens/tokens.ts'
 import type { WorldView } from '../world-view.ts'

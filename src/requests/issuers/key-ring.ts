@@ -1,13 +1,17 @@
 import type { Finding } from '../../health/findings.ts'
-import type { IssuerKeysFile, SavedKeys } from '../../storage/issuer-keys-file.ts'
-import type { Issuer } from '../../wire/issuers.ts'
+import type { Issuer, SavedKeys } from '../../wire/issuers.ts'
 import { IssuerKeys, type IssuerKeysDeps, keySourceId } from './issuer-keys.ts'
+
+interface KeyFile {
+  readonly sets: ReadonlyMap<string, SavedKeys>
+  replace(sets: ReadonlyMap<string, SavedKeys>): Promise<void>
+}
 
 const SAVE_RETRY_MS = 15_000
 
 export interface KeyRingDeps extends IssuerKeysDeps {
   /** Absent on a node without a disk. */
-  readonly file: Pick<IssuerKeysFile, 'replace' | 'sets'> | undefined
+  readonly file: KeyFile | undefined
   /** False while the node's issuers may be out of date, as they are until it has replayed its log. */
   readonly isCaughtUp: () => boolean
 }

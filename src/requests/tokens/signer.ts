@@ -5,7 +5,6 @@ import { isExpiryDue } from '../../kv/access/tokens.ts'
 import { Level } from '../../kv/feature-level.ts'
 import type { Members } from '../../replica/membership/members.ts'
 import type { Replica } from '../../replica/replica.ts'
-import type { DataDirectory } from '../../storage/data-directory.ts'
 import { NO_CHANGE } from '../../wire/access-control.ts'
 import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
@@ -35,7 +34,7 @@ const RETRY_MS = 250
 export interface TokenSignerDeps {
   readonly replica: Replica
   readonly members: Pick<Members, 'self' | 'ids'>
-  readonly file: DataDirectory['tokenKey']
+  readonly file: { read(): Promise<Uint8Array | undefined>; write(seed: Uint8Array): Promise<void> }
   readonly channels: Pick<PeerChannels, 'invoke'>
   readonly clock: Clock
   readonly logger: Logger

@@ -16,7 +16,7 @@ import { ETCD_PROTOS } from '../etcd/support/etcd-client.ts'
 
 /** Every method of both APIs. */
 export const METHODS = Object.values({ ...loadProtos(), ...ETCD_PROTOS }).flatMap((definition) =>
-  'format' in definition ? [] : (Object.values(definition) as MethodDefinition<object, object>[]),
+  'format' in definition ? [] : Object.values<MethodDefinition<object, object>>(definition),
 )
 
 export const base64 = (text: string): string => Buffer.from(text).toString('base64')

@@ -7,7 +7,7 @@ import {
   bindingWarning,
 } from '../../../client/issuers.ts'
 import { systemClock } from '../../../clock.ts'
-import { type Invocation, type CliContext } from '../../context.ts'
+import type { Invocation, CliContext } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { readText } from '../../input/text-input.ts'
 import { warn } from '../../mistakes.ts'

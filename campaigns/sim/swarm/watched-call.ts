@@ -2,12 +2,12 @@ import type { OnceResult } from '../../../src/client/jobs/once.ts'
 import type { Lock } from '../../../src/client/locks.ts'
 import { BalsaError, JobNotRecordedError, LockLostError, TaskStoppedError } from '../../../src/errors.ts'
 import type { Process } from '../engine/process.ts'
-import type { SimulatedAccess } from '../swarm/access.ts'
+import type { SimulatedAccess } from './access.ts'
 import type { WorldView } from '../world-view.ts'
 import type { JobBoard } from './job-board.ts'
 import type { RequestLog } from './request-log.ts'
 import type { WatchedJob } from './watched-job.ts'
-import type { WatchedLock } from './watched-lock.ts'
+import type { WatchedLock } from '../locks/watched-lock.ts'
 
 /** The argument of a task. A leader's has no optional parts. */
 export type Turn = Pick<Lock, 'key' | 'token' | 'signal'> & Partial<Pick<Lock, 'lossSignal' | 'markFinished'>>

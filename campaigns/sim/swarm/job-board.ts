@@ -4,7 +4,7 @@ import type { LedgerChange } from '../ledger-types.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import type { WorldView } from '../world-view.ts'
 import { JOB_PREFIX, WatchedJob } from './watched-job.ts'
-import { WatchedLock } from './watched-lock.ts'
+import { WatchedLock } from '../locks/watched-lock.ts'
 
 /** Few enough that callers wait for each other, but enough for a named lock to matter. */
 const OPEN_JOBS = 2

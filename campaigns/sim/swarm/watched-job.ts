@@ -1,7 +1,7 @@
 import type { LedgerChange, Version } from '../ledger-types.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import type { WorldView } from '../world-view.ts'
-import { WatchedLock } from './watched-lock.ts'
+import { WatchedLock } from '../locks/watched-lock.ts'
 
 export const JOB_PREFIX = `${UNTRACKED_PREFIX}job `
 
