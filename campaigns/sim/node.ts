@@ -15,12 +15,7 @@ import type { Store } from '../../src/replica/store.ts'
 import { loadReplica, type LoadedReplica } from '../../src/replica/loading.ts'
 import type { Replica } from '../../src/replica/replica.ts'
 import { IDENTITY_FILE } from '../../src/storage/identity.ts'
-import {
-  FEATURES,
-  FORWARD_FEATURE,
-  LIFECYCLE_FEATURE,
-  READ_INDEX_FEATURE,
-} from '../../src/transport/hello.ts'
+import { FEATURES, TRANSFER_FEATURE } from '../../src/transport/hello.ts'
 import { Joiner } from '../../src/server/joiner.ts'
 import type { Request } from '../../src/requests/request.ts'
 import { decodeSessionChange } from '../../src/wire/command.ts'
@@ -61,9 +56,7 @@ export { SILENT }
 
 const MiB = 1024 * 1024
 
-const OLD_FEATURES = FEATURES.filter(
-  (name) => name !== READ_INDEX_FEATURE && name !== FORWARD_FEATURE && name !== LIFECYCLE_FEATURE,
-)
+const OLD_FEATURES = [TRANSFER_FEATURE]
 
 const SLOW_TURN_MS = 8
 

@@ -5,6 +5,7 @@ import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { Holding } from '../wire/fast-writes.ts'
 import type { ReadResponse, ReadRequest } from '../wire/reads.ts'
 import type { CallerIdentity } from '../kv/access/identity.ts'
+import type { WriteTag } from '../wire/write-tag.ts'
 
 /**
  * The replica's view of a request. Exactly one of `succeed` and `fail` is called, exactly once. It is not a promise,
@@ -23,6 +24,8 @@ export interface Pending<Result> {
   readonly congested?: boolean
   /** True if another node is waiting for this write to commit, and can only find out from Raft messages. */
   readonly needsCommitNotice?: boolean
+  /** Set for a forwarded write that the other node may resend. */
+  readonly tag?: WriteTag | undefined
   /** Set by the replica: a write's log index, once it has one. */
   index?: LogIndex
   /** Set by the replica: when the state was confirmed to be current enough for a read. */

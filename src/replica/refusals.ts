@@ -32,6 +32,14 @@ export function leadershipLost(reason: string): ErrorDetail {
   }
 }
 
+/** A leader may have received the request, but it was not executed and never will be. */
+export function notApplied(): ErrorDetail {
+  return refusal(
+    'UNAVAILABLE',
+    'the leader changed or was unreachable, and the request was not executed: try again',
+  )
+}
+
 /** A snapshot has replaced the state that was being read. */
 export function stateReplaced(): ErrorDetail {
   return refusal('UNAVAILABLE', "a snapshot replaced this node's state during the read: try again")

@@ -3,7 +3,7 @@ import type { Clock } from '../clock.ts'
 import type { LogIndex, NodeId } from '../raft/types.ts'
 import { tooBusy } from '../replica/refusals.ts'
 import type { Replica } from '../replica/replica.ts'
-import { callerHeaders } from '../rpc/caller-headers.ts'
+import { callerHeaders, tagHeader } from '../rpc/caller-headers.ts'
 import type { CallListener } from '../rpc/channel.ts'
 import type { MessageListener, MessageStream, StreamStatus } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
@@ -17,6 +17,7 @@ import type { Command } from '../wire/types.ts'
 import { type PeerChannels, unreachableError } from './peer-channels.ts'
 import type { Request } from './request.ts'
 import { guarded } from '../error-handler.ts'
+import type { Attempt, OutcomeTracker } from './outcome-tracker.ts'
 
 /** The trailer that carries the leader's applied index at the time it responded to a forwarded unary write. */
 export const APPLIED_TRAILER = 'balsa-applied'
@@ -61,57 +62,53 @@ export interface ForwarderDeps {
  */
 export class Forwarder {
   readonly #deps: ForwarderDeps
+  readonly #outcomes: OutcomeTracker
   readonly #relayed: (request: Request) => void
   readonly #streams = new Map<NodeId, WriteStream>()
 
   /** @param relayed called for a request whose response was relayed unchanged */
-  constructor(deps: ForwarderDeps, relayed: (request: Request) => void) {
+  constructor(deps: ForwarderDeps, outcomes: OutcomeTracker, relayed: (request: Request) => void) {
+    this.#outcomes = outcomes
     this.#deps = deps
     this.#relayed = relayed
   }
 
-  forward(request: Request, leader: NodeId): void {
+  forward(attempt: Attempt, leader: NodeId): void {
+    const { request } = attempt
     try {
       const isShared =
         request.method.kind === 'command' &&
         request.caller.isNode !== true &&
         this.#deps.replica.peerHas(leader, FORWARD_FEATURE)
       const command = isShared ? encodeCommand(request.body as Command) : undefined
-      if (command === undefined || command.length > FRAME_BYTES) return this.#call(request, leader)
+      if (command === undefined || command.length > FRAME_BYTES) return this.#call(attempt, leader)
       let stream = this.#streams.get(leader)
-      if (stream?.isOpen !== true) this.#streams.set(leader, (stream = new WriteStream(this.#deps, leader)))
-      stream.add(request, command)
+      if (stream?.isOpen !== true)
+        this.#streams.set(leader, (stream = new WriteStream(this.#deps, this.#outcomes, leader)))
+      stream.add(attempt, command)
     } catch (error) {
+      this.#outcomes.end(attempt)
       if (!(error instanceof WireError)) throw error
       request.fail(invalid(error.message))
     }
   }
 
-  #call(request: Request, leader: NodeId): void {
+  #call(attempt: Attempt, leader: NodeId): void {
+    const outcomes = this.#outcomes
+    const { request } = attempt
     const { caller, method, responder } = request
     const isRefused = (): boolean => method.kind === 'read' && request.congested
-    if (isRefused()) return request.fail(tooBusy())
-    const respond = (response: Uint8Array): void => {
-      if (responder.call !== undefined) {
-        this.#relayed(request)
-        return responder.call.respond(response)
-      }
-      let result: unknown
-      try {
-        result = method.response.decode(response)
-      } catch (error) {
-        return request.fail(decodeError(error))
-      }
-      request.succeed(result)
-    }
-    let isWaiting = true
+    if (isRefused()) return outcomes.end(attempt)?.fail(tooBusy())
     const listener: CallListener = {
       succeeded: (response, trailers) => {
-        isWaiting = false
+        attempt.call = undefined
         // Check again, because many reads may have been forwarded concurrently.
-        if (isRefused()) return request.fail(tooBusy())
-        const finish = (timedOut: boolean): void =>
-          timedOut ? request.fail(LAGGING_ERROR) : respond(response)
+        if (isRefused()) return outcomes.end(attempt)?.fail(tooBusy())
+        const finish = (timedOut: boolean): void => {
+          if (outcomes.end(attempt) === undefined) return
+          if (timedOut) request.fail(LAGGING_ERROR)
+          else this.#respond(request, response)
+        }
         const applied = Number(trailers?.get(APPLIED_TRAILER) ?? 0)
         whenApplied(
           this.#deps,
@@ -120,19 +117,20 @@ export class Forwarder {
         )
       },
       failed: (cause, trailers) => {
-        isWaiting = false
+        attempt.call = undefined
         const error = errorIn(trailers)
-        if (error === undefined) request.fail(unreachableError(cause, leader))
-        else request.failAtLeader(error)
+        if (error === undefined) failWithoutResponse(outcomes, attempt, cause, leader)
+        else failAtLeader(outcomes, attempt, error)
       },
     }
     const bytes = responder.call?.request ?? method.request.encode(request.body)
     const timeoutMs = roundUpTimeout((caller.deadline ?? Infinity) - Date.now())
     const headers = caller.isNode === true ? [] : callerHeaders(caller, request.trace)
-    const call = this.#deps.channels.to(leader).call(method.path, bytes, timeoutMs, listener, headers)
+    if (attempt.isTagged) headers.push(tagHeader(attempt))
+    attempt.call = this.#deps.channels.to(leader).call(method.path, bytes, timeoutMs, listener, headers)
     caller.onCancel?.(() => {
-      if (!isWaiting) return
-      call.abort()
+      if (attempt.call === undefined || outcomes.end(attempt) === undefined) return
+      attempt.call.abort()
       request.fail({
         code: 'TIMEOUT',
         message: 'the client canceled the request',
@@ -141,32 +139,51 @@ export class Forwarder {
       })
     })
   }
+
+  #respond(request: Request, response: Uint8Array): void {
+    const { method, responder } = request
+    if (responder.call !== undefined) {
+      this.#relayed(request)
+      return responder.call.respond(response)
+    }
+    let result: unknown
+    try {
+      result = method.response.decode(response)
+    } catch (error) {
+      return request.fail(decodeError(error))
+    }
+    request.succeed(result)
+  }
 }
 
 /** A `Raft.Forward` stream to a leader. The writes from one event loop turn are sent in a single frame. */
 class WriteStream implements MessageListener {
   isOpen = true
   readonly #deps: ForwarderDeps
+  readonly #outcomes: OutcomeTracker
   readonly #leader: NodeId
   readonly #stream: MessageStream
-  readonly #waiting = new ChurnMap<number, Request>()
+  readonly #waiting = new ChurnMap<number, Attempt>()
   #unsent: ClientRequest[] = []
   #unsentBytes = 0
-  #lastId = 0
+  /** The term of the last tag that was sent. */
+  #term = 0
 
-  constructor(deps: ForwarderDeps, leader: NodeId) {
+  constructor(deps: ForwarderDeps, outcomes: OutcomeTracker, leader: NodeId) {
     this.#deps = deps
+    this.#outcomes = outcomes
     this.#leader = leader
     this.#stream = deps.channels.to(leader).stream(forwardMethod.path, this)
   }
 
-  add(request: Request, command: Uint8Array): void {
+  add(attempt: Attempt, command: Uint8Array): void {
     if (this.#waiting.size >= MAX_WAITING || this.#stream.unsentBytes > MAX_UNSENT_BYTES)
-      return request.fail(tooBusy())
+      return this.#outcomes.end(attempt)?.fail(tooBusy())
+    const { request } = attempt
     const { address, authorization, connection, peerName } = request.caller
-    const id = ++this.#lastId
+    const { sequence: id, term } = attempt
     const body = { type: 'command', command } as const
-    this.#waiting.set(id, request)
+    this.#waiting.set(id, attempt)
     const count = this.#unsent.push({
       id,
       body,
@@ -175,7 +192,9 @@ class WriteStream implements MessageListener {
       authorization,
       address,
       connection: typeof connection === 'number' ? connection : undefined,
+      tag: term === this.#term ? undefined : attempt,
     })
+    this.#term = term
     this.#unsentBytes += command.length + (authorization?.length ?? 0)
     if (this.#unsentBytes >= FRAME_BYTES || count >= FRAME_WRITES) this.#flush()
     else if (count === 1) this.#deps.clock.soon(this.#flush)
@@ -197,32 +216,56 @@ class WriteStream implements MessageListener {
       return this.closed({ code: status.INTERNAL, details: decodeError(error).message })
     }
     const { applied, responses, term } = frame
-    const requests = responses.map(({ id }) => {
-      const request = this.#waiting.get(id)
+    const attempts = responses.map(({ id }) => {
+      const attempt = this.#waiting.get(id)
       this.#waiting.delete(id)
-      return request
+      return attempt
     })
     if (applied > 0) this.#deps.replica.learnCommit(term, applied)
     whenApplied(this.#deps, applied, (timedOut) => {
       for (const [i, { body }] of responses.entries()) {
-        if (body.type === 'error') requests[i]?.failAtLeader(body.error)
-        else if (timedOut || body.type !== 'result') requests[i]?.fail(LAGGING_ERROR)
-        else requests[i]?.succeed(body.result)
+        const attempt = attempts[i]
+        if (attempt === undefined) continue
+        if (body.type === 'error') failAtLeader(this.#outcomes, attempt, body.error)
+        else if (timedOut || body.type !== 'result') this.#outcomes.end(attempt)?.fail(LAGGING_ERROR)
+        else this.#outcomes.end(attempt)?.succeed(body.result)
       }
     })
   }
 
   closed(cause: StreamStatus = { code: status.UNAVAILABLE, details: 'it closed the stream' }): void {
     this.isOpen = false
-    const error = unreachableError(cause, this.#leader)
     const unsent = this.#unsent.length
     this.#unsent = []
     const waiting = [...this.#waiting.values()]
     const sent = waiting.length - unsent
     this.#waiting.clear()
-    for (const [i, request] of waiting.entries())
-      request.fail(i < sent ? error : { ...error, notExecuted: true })
+    const unprocessed = { ...cause, unprocessed: true }
+    for (const [i, attempt] of waiting.entries())
+      failWithoutResponse(this.#outcomes, attempt, i < sent ? cause : unprocessed, this.#leader)
   }
+}
+
+/** A leader that is deposed or stops does not know the outcome of the writes in its log. */
+function failAtLeader(outcomes: OutcomeTracker, attempt: Attempt, error: ErrorDetail): void {
+  if (attempt.isOver) return
+  attempt.request.leaderError = error
+  if (error.code === 'UNAVAILABLE' && !error.notExecuted) outcomes.lost(attempt, error)
+  else outcomes.end(attempt)?.fail(error)
+}
+
+/** If the leader itself ended the call with another status, a second attempt would only end the same way. */
+function failWithoutResponse(
+  outcomes: OutcomeTracker,
+  attempt: Attempt,
+  cause: StreamStatus,
+  leader: NodeId,
+): void {
+  const error = unreachableError(cause, leader)
+  const isDisconnected =
+    cause.code === status.UNAVAILABLE || cause.code === status.CANCELLED || cause.isReset === true
+  if (isDisconnected && !error.notExecuted) outcomes.lost(attempt, error)
+  else outcomes.end(attempt)?.fail(error)
 }
 
 /**

@@ -47,7 +47,7 @@ function sessionChange<Type extends SessionChange['type'], Fields>(
   response: Response,
 ): Omit<Method<Fields & { readonly type: Type }, CommandResult>, 'path'> {
   return {
-    kind: 'other',
+    kind: 'session',
     class: 'write',
     request: { encode: request.encode, decode: (bytes) => ({ type, ...request.decode(bytes) }) },
     response: resultOf(response),

@@ -15,6 +15,7 @@ import type { ClientRequest } from '../wire/frames.ts'
 import type { CallerIdentity } from '../kv/access/identity.ts'
 import type { Clock } from '../clock.ts'
 import type { Replica } from '../replica/replica.ts'
+import type { WriteTag } from '../wire/write-tag.ts'
 
 /** Declared with methods rather than properties, so that any Method is assignable to `Method<unknown, unknown>`. */
 export interface MethodCodec<Message> {
@@ -29,8 +30,11 @@ export interface Method<Body, Result> {
   readonly path: string
   readonly request: MethodCodec<Body>
   readonly response: MethodCodec<Result>
-  /** A `read` changes nothing, so it can always be retried. The body of a `command` is a Command. */
-  readonly kind: 'read' | 'command' | 'other'
+  /**
+   * A `read` changes nothing, so it can always be retried. A `command` or a `session` change is one log entry, and
+   * responds with that entry's result. The body of a `command` is a Command.
+   */
+  readonly kind: 'read' | 'command' | 'session' | 'other'
   readonly class: CallClass
   /** True for a read whose response can hold many values. */
   readonly mayBeLarge?: boolean
@@ -58,8 +62,13 @@ export interface Method<Body, Result> {
 export interface Responder<Result> {
   /** True if a read should be refused, because the client has many unread responses. Default: no. */
   readonly congested?: boolean
-  /** How long a request waits for a leader, in milliseconds. Default: 0, because the client retries. */
+  /**
+   * The time for which a request waits for a leader and is resent, in milliseconds beyond two election timeouts. With
+   * 0, the default, it does not wait at all, because the client retries.
+   */
   readonly leaderWaitMs?: number
+  /** That wait ends this many milliseconds before the caller's deadline, so that the refusal reaches it. Default: 0. */
+  readonly deadlineMarginMs?: number
   /**
    * Set for streams, whose clients track the leader themselves and receive results unchanged. A node's stream also
    * receives the commit index.
@@ -121,6 +130,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   body: Body
   readonly caller: Caller
   readonly account: ClientAccount | undefined
+  readonly tag: WriteTag | undefined
   readonly responder: Responder<Result>
   /** The request's id within its stream. */
   readonly id: number
@@ -162,6 +172,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
     this.body = body
     this.caller = caller
     this.account = caller.account
+    this.tag = caller.tag
     this.responder = responder
     this.id = id
     this.bytes = bytes
@@ -209,11 +220,6 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   /** Ends the request because of an unexpected error. */
   abort(error: unknown): void {
     this.#completion.aborted(this, error)
-  }
-
-  failAtLeader(error: ErrorDetail): void {
-    this.leaderError = error
-    this.fail(error)
   }
 
   held(holding: Holding): void {

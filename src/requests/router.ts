@@ -13,13 +13,14 @@ import type { CallerIdentity } from '../kv/access/identity.ts'
 import { type ErrorHandler, rethrow } from '../error-handler.ts'
 import { tooBusy } from '../replica/refusals.ts'
 import { TakeoverQueue } from './takeover-queue.ts'
+import { OutcomeTracker, type OutcomeTrackerDeps } from './outcome-tracker.ts'
+import { Resender, type ResenderDeps } from './resender.ts'
 
-/** The delay before a request checks for a leader again, in milliseconds. */
-const RETRY_DELAY_MS = 25
-
-export interface RouterDeps extends ForwarderDeps {
+export interface RouterDeps extends ForwarderDeps, OutcomeTrackerDeps, ResenderDeps {
   readonly replica: ForwarderDeps['replica'] &
-    Pick<Replica, 'isStopping' | 'leaderHint' | 'machine' | 'status' | 'store'>
+    OutcomeTrackerDeps['replica'] &
+    Pick<Replica, 'isStopping' | 'machine' | 'store'>
+  readonly channels: ForwarderDeps['channels'] & OutcomeTrackerDeps['channels']
   readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
   readonly observer: RequestListener
   readonly clock: Clock
@@ -32,12 +33,14 @@ export interface RouterDeps extends ForwarderDeps {
  * Handles requests from all APIs: authenticates each one, runs it locally or forwards it to the leader, and responds.
  *
  * A request forwarded by another node is never forwarded again, so it cannot loop. A write is retried only if it was
- * definitely not executed.
+ * definitely not executed, which the `OutcomeTracker` finds out if the leader fails.
  */
 export class Router implements Completion {
   readonly observer: RequestListener
   readonly #deps: RouterDeps
   readonly #node: Parameters<Method<unknown, unknown>['execute']>[1]
+  readonly #resender: Resender
+  readonly #outcomes: OutcomeTracker
   readonly #forwarder: Forwarder
   readonly #largeReads: LargeReadDeps | undefined
   readonly #takeover: TakeoverQueue
@@ -51,7 +54,12 @@ export class Router implements Completion {
       replica: deps.replica,
       clock: deps.clock,
     }
-    this.#forwarder = new Forwarder(deps, (request) => {
+    this.#resender = new Resender(deps, {
+      attempt: (request) => this.#attempt(request),
+      giveUp: (request, error) => this.#finish(request, error),
+    })
+    this.#outcomes = new OutcomeTracker(deps, (request) => this.#resender.mayWait(request))
+    this.#forwarder = new Forwarder(deps, this.#outcomes, (request) => {
       request.budgetSlot?.release()
       deps.observer.finished(request)
     })
@@ -112,6 +120,7 @@ export class Router implements Completion {
     const { observer, replica } = this.#deps
     request.user = user
     request.leader = undefined
+    request.index = 0
     observer.attempted(request)
     request.attempts++
     const { role, transferring } = replica.status
@@ -125,7 +134,7 @@ export class Router implements Completion {
 
   #forward(request: Request, leader: LeaderHint): void {
     request.leader = leader
-    this.#forwarder.forward(request, leader.id)
+    this.#forwarder.forward(this.#outcomes.begin(request, leader), leader.id)
   }
 
   succeeded<Result>(request: Request<unknown, Result>, result: Result): void {
@@ -143,14 +152,17 @@ export class Router implements Completion {
   failed(request: Request, error: ErrorDetail): void {
     const { leader: forwardedTo, method } = request
     const { code, leader, notExecuted } = error
+    if (request.caller.cancelled === true && method.kind !== 'read') return this.#finish(request, error)
     if (forwardedTo === undefined && code === 'NOT_LEADER' && leader !== undefined && mayForward(request))
       return this.#forward(request, leader)
     // The leader changed before it accepted the request. This node may be the leader now.
     const leaderChanged = forwardedTo !== undefined && notExecuted && (leader?.term ?? 0) > forwardedTo.term
     if (leaderChanged && request.attempts === 1) return this.#attempt(request)
     if (method.kind === 'read' && this.#hasUserChanged(request)) return this.#attempt(request)
-    if (this.#shouldWaitForLeader(request, error))
-      this.#deps.clock.after(RETRY_DELAY_MS, () => this.#attempt(request))
+    if (error === INTERNAL_ERROR) return this.#finish(request, error)
+    if (isNoLeaderError(error, method.kind === 'read')) this.#resender.add(request, error)
+    else if (request.index > 0 && code === 'UNAVAILABLE' && !notExecuted && this.#resender.mayWait(request))
+      this.#outcomes.deposed(request, error)
     else this.#finish(request, error)
   }
 
@@ -186,14 +198,6 @@ export class Router implements Completion {
     if (confirmedAt === 0 || leader !== undefined) return false
     if (caller.authorization === undefined && caller.peerName === undefined) return false
     return replica.applied.index !== authenticatedAt && callers.userOf(caller) !== user
-  }
-
-  #shouldWaitForLeader({ caller, method, responder, startedAt }: Request, error: ErrorDetail): boolean {
-    const { leaderWaitMs = 0 } = responder
-    if (leaderWaitMs === 0 || error === INTERNAL_ERROR || !isNoLeaderError(error, method.kind === 'read'))
-      return false
-    const isOverdue = caller.cancelled === true || (caller.deadline ?? Infinity) <= Date.now()
-    return !isOverdue && this.#deps.clock.now() < startedAt + leaderWaitMs
   }
 }
 

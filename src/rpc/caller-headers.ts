@@ -3,12 +3,15 @@ import type { Headers } from './http2/headers.ts'
 import type { Field } from './http2/hpack.ts'
 import type { Caller } from './message-stream.ts'
 import { type TraceContext, validTrace } from '../wire/trace-context.ts'
+import type { WriteTag } from '../wire/write-tag.ts'
 
 /** Names the client on whose behalf a node forwards a call. */
 const CALLER_HEADER = 'balsa-caller'
 
 /** That client's address. */
 export const CALLER_ADDRESS_HEADER = 'balsa-caller-address'
+
+const TAG_HEADER = 'balsa-write-tag'
 
 /**
  * Returns the request's credentials, including their scheme (RFC 9110, section 11.4). etcd clients send a bare token,
@@ -39,7 +42,7 @@ export function traceIn(headers: Pick<Headers, 'get'>): TraceContext | undefined
 export function callerHeaders(
   { peerName = '', authorization, address }: Caller,
   trace?: TraceContext,
-): readonly Field[] {
+): Field[] {
   const headers: Field[] = [[CALLER_HEADER, encodeURIComponent(peerName)]]
   if (authorization !== undefined) headers.push(['authorization', authorization])
   if (address !== undefined) headers.push([CALLER_ADDRESS_HEADER, address])
@@ -57,6 +60,18 @@ export function callerOf(headers: Headers): string | undefined {
   } catch {
     return '' // Matches no user.
   }
+}
+
+export function tagHeader({ term, origin, sequence }: WriteTag): Field {
+  return [TAG_HEADER, `${term} ${origin} ${sequence}`]
+}
+
+/** The tag of a forwarded write, if it has one. The headers must come from a node. */
+export function tagIn(headers: Pick<Headers, 'get'>): WriteTag | undefined {
+  const text = headers.get(TAG_HEADER)
+  if (text === undefined) return undefined
+  const [term = 0, origin = 0, sequence = 0] = text.split(' ').map(Number)
+  return { term, origin, sequence }
 }
 
 /** True if a node is calling on its own behalf, not a client's. */

@@ -2,6 +2,7 @@ import type { ClientAccount } from './client-accounts.ts'
 import { status } from './status.ts'
 import type { Span, TracedCaller } from './tracer.ts'
 import type { Diagnosis } from '../errors.ts'
+import type { WriteTag } from '../wire/write-tag.ts'
 
 /**
  * One end of a bidirectional gRPC stream. Methods never throw, even if the stream is closed, and never deliver events
@@ -96,6 +97,8 @@ export interface Caller extends TracedCaller {
   readonly account?: ClientAccount | undefined
   /** True if another node forwarded the request. It must not be forwarded again. */
   readonly forwarded?: boolean
+  /** Set for a forwarded write that the other node may resend. */
+  readonly tag?: WriteTag | undefined
   /** In milliseconds since the epoch. Default: none. */
   readonly deadline?: number
   /** True if the client wants to fail fast when there is no leader, as etcd clients can request. */

@@ -11,6 +11,7 @@ import {
   isLocalCall,
   needsLeader,
   traceIn,
+  tagIn,
 } from './caller-headers.ts'
 import { type ClientAccount, type ClientAccounts, nextConnectionNumber } from './client-accounts.ts'
 import { handlersOf } from './grpc-js-handlers.ts'
@@ -382,6 +383,7 @@ class ClientConnection implements AcceptedConnection {
       account: this.#account,
       peerName: this.#callerOf(headers),
       authorization: authorizationIn(headers),
+      tag: forwarded ? tagIn(headers) : undefined,
       isNode: forwarded && isFromNode(headers),
       isLocal: isLocalCall(this.#incoming.socket, headers),
       needsLeader: needsLeader(headers),

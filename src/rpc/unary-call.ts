@@ -71,6 +71,7 @@ export interface UnaryContext {
   readonly account?: ClientAccount | undefined
   readonly peerName: string | undefined
   readonly authorization: string | undefined
+  readonly tag?: Caller['tag']
   readonly isNode: boolean
   readonly isLocal: boolean
   readonly needsLeader: boolean
@@ -90,6 +91,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
   readonly deadline: number
   readonly address: string | undefined
   readonly account: ClientAccount | undefined
+  readonly tag: Caller['tag']
   request: Bytes = NO_BYTES
   cancelled = false
   readonly #stream: Http2Stream
@@ -108,6 +110,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
     this.#stream = stream
     this.#context = context
     this.address = context.address
+    this.tag = context.tag
     this.account = context.account
     if (this.account !== undefined) this.account.requests++
     this.#reader = new MessageReader(context.maxBytes, this)

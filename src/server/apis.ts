@@ -53,6 +53,7 @@ import type { Callers } from '../requests/callers.ts'
 import { explainTokenAtLeader, localIssuerKeys } from '../api/balsa/issuer-methods.ts'
 import type { ExternalTokens } from '../requests/issuers/external-tokens.ts'
 import type { TokenSigner } from '../requests/tokens/signer.ts'
+import { fenceAtLeader } from '../requests/outcome-tracker.ts'
 
 /** The host dependencies of the APIs. */
 export interface ApiEnvironment {
@@ -220,7 +221,7 @@ function balsaApis(
   const forPeers = balsaApi(
     [
       ...shared,
-      ...unaryRoutes(router, replica.applied, [localIssuerKeys(deps.externalTokens)]),
+      ...unaryRoutes(router, replica.applied, [localIssuerKeys(deps.externalTokens), fenceAtLeader(replica)]),
       [REPORT.path, { class: 'probe', handle: reportHandler(() => recorder.report()) }],
       probe(Status, (request) => status.quick(request as StatusRequest)),
     ],

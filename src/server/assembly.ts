@@ -259,8 +259,8 @@ function wireRequests(
   externalTokens: ExternalTokens,
   env: Environment,
 ): RequestPath {
-  const { clock, cpuMs, instruments, logger, tracer } = env
-  const { id } = config
+  const { clock, cpuMs, instruments, logger, onError, tracer } = env
+  const { electionMs, id } = config
   const { core, events } = replica
   const log = new SlowLog(logger, clock, config.slowMs)
   const diagnosis = new Diagnosis({ id, core, events, log, cpuMs, isTracing: tracer !== undefined })
@@ -278,6 +278,6 @@ function wireRequests(
   const keySets = externalTokens.keySets.bind(externalTokens)
   const guards = new CallGuards({ replica, callers, keySets, clock, scheduler: env.scheduler })
   const budget = instruments?.budget ?? new ResponseBudget(clock, env.backlog)
-  const router = new Router({ replica, callers, channels, observer, clock, budget, onError: env.onError })
+  const router = new Router({ replica, callers, channels, observer, clock, budget, electionMs, onError })
   return { admission, budget, callers, externalTokens, guards, observer, router }
 }

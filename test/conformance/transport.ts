@@ -6,6 +6,7 @@ import {
   LIFECYCLE_FEATURE,
   READ_INDEX_FEATURE,
   TRANSFER_FEATURE,
+  WRITE_TAG_FEATURE,
 } from '../../src/transport/hello.ts'
 import type { Greeting, Refusal } from '../../src/transport/transport.ts'
 import {
@@ -79,7 +80,13 @@ export function transportConformance(
       assert.deepEqual(n2.heard.messages, [heartbeat('n1', 'n2', 1)])
       assert.deepEqual(n1.heard.messages, [heartbeat('n2', 'n1', 2)])
       const [atN1, atN2] = [n1.heard.admitted, n2.heard.admitted]
-      const features = [TRANSFER_FEATURE, READ_INDEX_FEATURE, FORWARD_FEATURE, LIFECYCLE_FEATURE]
+      const features = [
+        TRANSFER_FEATURE,
+        READ_INDEX_FEATURE,
+        FORWARD_FEATURE,
+        LIFECYCLE_FEATURE,
+        WRITE_TAG_FEATURE,
+      ]
       assert.deepEqual(atN1, [
         { id: 'n2', incarnation: 22, clientAddress: 'client of n2', ...SILENT_GREETING, features },
       ])

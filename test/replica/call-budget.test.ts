@@ -13,7 +13,7 @@ import type { Calls, RequestCalls } from './support/count-calls.ts'
 const BUDGETS = {
   put: { leader: 1100, follower: 670 },
   get: { leader: 550, follower: 205 },
-  'put at a follower': { leader: 1170, follower: 800 },
+  'put at a follower': { leader: 1170, follower: 830 },
   'get at a follower': { leader: 160, follower: 400 },
 }
 

@@ -52,7 +52,9 @@ async function listen(
   const never = (): void => assert.fail('nobody reads here')
   const store = new Store({ write, read: never, readApplied: never, hold: never }, LIMITS)
   const server = testServer({ maxRequestBytes: LIMITS.maxRequestBytes, ...more })
-  server.addUnaryHandlers(unaryHandlers(routerOf({ store, applied, channels }), applied, [KV_METHODS.Put]))
+  // A stopping node does not wait for another leader, so its clients see the outcome of a single attempt.
+  const router = routerOf({ store, applied, channels, isStopping: true })
+  server.addUnaryHandlers(unaryHandlers(router, applied, [KV_METHODS.Put]))
   closing.push(() => {
     server.destroy()
     channels.close()
@@ -266,7 +268,11 @@ describe('a request that a follower forwards', () => {
     const asked: string[] = []
     const channels = channelsTo(new Map())
     closing.push(() => channels.close())
-    const handlers = unaryHandlers(routerOf({ store, channels }), new TestLog(), Object.values(KV_METHODS))
+    const handlers = unaryHandlers(
+      routerOf({ store, channels, isStopping: true }),
+      new TestLog(),
+      Object.values(KV_METHODS),
+    )
     const key = Buffer.from('\x0a\x01k')
     const lease = Buffer.from('\x08\x01')
     const requests = { Get: key, GetMany: key, Range: '', Rights: '', KeepLeaseAlive: lease, Put: key }

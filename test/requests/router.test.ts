@@ -29,6 +29,7 @@ import { until } from '../support/until.ts'
 import { TestLog } from './support/applied.ts'
 import { CLUSTER, hostOf, routerOf } from './support/router.ts'
 import type { RequestObserver } from '../../src/telemetry/observer.ts'
+import { FORWARD_FEATURE } from '../../src/transport/hello.ts'
 
 const LEADER: LeaderHint = { id: 'n1', clientAddress: '', term: 3 }
 const DONE: CommandResult = { revision: 9, succeeded: true, current: undefined, session: 0 }
@@ -115,7 +116,7 @@ class Pair {
     ...{ id: 'n2', clock: this.clock, applied: this.followerLog, leader: () => this.hint },
     store: { write: (_command, request) => request.fail(refusal('ABORTED', 'executed at n2')) },
     channels: { to: () => this.#channel },
-    peerHas: () => !this.isOld,
+    peerHas: (_id, feature) => !this.isOld && feature === FORWARD_FEATURE,
     learnCommit: (term, index) => void this.commits.push([term, index]),
   })
 
@@ -198,7 +199,7 @@ describe('writes that a follower forwards', () => {
     assert.deepEqual([responses, pair.failures], [['TIMEOUT, unknown'], ['TIMEOUT']])
   })
 
-  it('have an unknown outcome if the stream breaks after they were sent, and are retried only if they were not', async () => {
+  it('have an unknown outcome if the stream breaks after they were sent without a tag, and are retried only if they were not', async () => {
     const pair = new Pair()
     const sent = pair.write({ peerName: 'sent' })
     await pair.clock.settle()

@@ -105,8 +105,8 @@ export const READING: readonly Mutant[] = [
     edits: [
       {
         file: 'src/requests/router.ts',
-        find: `!isNoLeaderError(error, method.kind === 'read')`,
-        replace: `!isNoLeaderError(error, method.kind !== 'other')`,
+        find: `isNoLeaderError(error, method.kind === 'read')`,
+        replace: `isNoLeaderError(error, method.kind !== 'other')`,
       },
     ],
     caughtBy: simulation(3, 50, ['reset', 'crash', 'isolated-leader']),
@@ -117,8 +117,8 @@ export const READING: readonly Mutant[] = [
     edits: [
       {
         file: 'src/requests/forwarder.ts',
-        find: `request.fail(i < sent ? error : { ...error, notExecuted: true })`,
-        replace: `request.fail(i > sent ? error : { ...error, notExecuted: true })`,
+        find: `i < sent ? cause : unprocessed`,
+        replace: `i > sent ? cause : unprocessed`,
       },
     ],
     caughtBy: simulation(3, 50, ['reset', 'crash', 'isolated-leader']),

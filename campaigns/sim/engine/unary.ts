@@ -1,4 +1,4 @@
-import { isFromNode, needsLeader } from '../../../src/rpc/caller-headers.ts'
+import { isFromNode, needsLeader, tagIn } from '../../../src/rpc/caller-headers.ts'
 import type { CallListener } from '../../../src/rpc/channel.ts'
 import { Headers } from '../../../src/rpc/http2/headers.ts'
 import { encodeHeaders, type Field, HeaderDecoder } from '../../../src/rpc/http2/hpack.ts'
@@ -65,6 +65,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
   readonly path: string
   readonly forwarded: boolean
   readonly isNode: boolean
+  readonly tag: UnaryCall['tag']
   readonly deadline = Infinity
   readonly needsLeader: boolean
   readonly address: string | undefined
@@ -72,6 +73,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
   request: Uint8Array
   /** True once the call has ended. */
   congested = false
+  cancelled = false
   readonly #stream: IncomingStream
   #cancelListener: (() => void) | undefined
 
@@ -83,6 +85,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
     this.request = request
     this.forwarded = forwarded
     this.isNode = forwarded && isFromNode(headers)
+    this.tag = forwarded ? tagIn(headers) : undefined
     this.address = forwarded ? undefined : stream.address
     this.authorization = headers.get('authorization')
     this.needsLeader = needsLeader(headers)
@@ -103,6 +106,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
   cancel(): void {
     if (this.congested) return
     this.congested = true
+    this.cancelled = true
     this.reportEnd(status.CANCELLED)
     this.#cancelListener?.()
   }

@@ -30,8 +30,8 @@ import type { Method, Request } from '../../requests/request.ts'
 import type { Router } from '../../requests/router.ts'
 import { guarded } from '../../error-handler.ts'
 
-/** How long a call from within this node waits for a leader, in milliseconds. */
-const LEADER_WAIT_MS = 3000
+/** The time that a call from within this node waits for a leader beyond an election, in milliseconds. */
+const LEADER_WAIT_MS = 1000
 
 const MAX_SEPARATORS = 8
 const MAX_SEPARATOR_BYTES = 16

@@ -9,6 +9,7 @@ import { APPLIED_TRAILER } from '../../requests/forwarder.ts'
 import type { Method, Pacing, Request, Responder } from '../../requests/request.ts'
 import type { Router } from '../../requests/router.ts'
 import type { UnaryRoute } from '../../requests/interceptors.ts'
+import { LEADER_WAIT_MS } from '../../requests/resender.ts'
 
 type Applied = Pick<AppliedLog, 'index'>
 
@@ -28,17 +29,23 @@ export function unaryRoutes(
       router.observer.rejected(detail)
       return call.fail(grpcError(detail))
     }
-    router.submit(method, body, call, new UnaryResponder(call, applied))
+    // A node waits on behalf of its own clients, and the library retries administrative calls itself.
+    const leaderWaitMs = call.forwarded || method.name === undefined ? 0 : LEADER_WAIT_MS
+    router.submit(method, body, call, new UnaryResponder(call, applied, leaderWaitMs))
   }
   return new Map(methods.map((method) => [method.path, { class: method.class, handle: handlerOf(method) }]))
 }
 
 class UnaryResponder implements Responder<unknown>, Pacing<unknown> {
   readonly call: UnaryCall
+  readonly leaderWaitMs: number
+  /** A refusal tells the client that nothing was executed, which an expired deadline does not. */
+  readonly deadlineMarginMs = 100
   readonly #applied: Applied
 
-  constructor(call: UnaryCall, applied: Applied) {
+  constructor(call: UnaryCall, applied: Applied, leaderWaitMs: number) {
     this.call = call
+    this.leaderWaitMs = leaderWaitMs
     this.#applied = applied
   }
 

@@ -13,15 +13,7 @@ import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 import { EtcdError, errorOf, errors } from './errors.ts'
 import { TokenRenewer } from './token-renewer.ts'
 import type { Clock } from '../../clock.ts'
-
-/** How long a request waits for a leader, in milliseconds. etcd's own limit is 7 s. */
-const LEADER_WAIT_MS = 5000
-
-/**
- * The wait for a client that wants to fail fast without a leader. Not zero, because a leader change may be in
- * progress.
- */
-const SHORT_LEADER_WAIT_MS = 300
+import { LEADER_WAIT_MS } from '../../requests/resender.ts'
 
 /** The store as the etcd API uses it: requests wait while there is no leader, and errors are translated to etcd's. */
 export class EtcdStore {
@@ -38,10 +30,7 @@ export class EtcdStore {
     this.#tokens.touch(caller)
   }
 
-  /**
-   * Rejects with EtcdError. etcd clients have no sessions, so it is up to them to retry a write whose outcome is
-   * unknown.
-   */
+  /** Rejects with EtcdError. */
   write(operation: Operation, caller: Caller): Promise<CommandResult> {
     return this.call(methodOfWrite(operation), commandOf(NO_SESSION, operation), caller)
   }
@@ -65,8 +54,7 @@ export class EtcdStore {
     reject: (error: EtcdError) => void,
   ): void {
     if (caller.authorization !== undefined) this.#tokens.touch(caller)
-    const leaderWaitMs =
-      method.kind === 'other' ? 0 : caller.needsLeader ? SHORT_LEADER_WAIT_MS : LEADER_WAIT_MS
+    const leaderWaitMs = method.kind === 'other' ? 0 : LEADER_WAIT_MS
     const failed = (error: ErrorDetail): void => {
       if (error === INTERNAL_ERROR) reject(new EtcdError(status.INTERNAL, error.message))
       else if (!isNoLeaderError(error, method.kind === 'read')) reject(errorOf(error, hasCredentials(caller)))

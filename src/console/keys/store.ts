@@ -8,8 +8,8 @@ import type { Consistency, ReadResponse, ReadRequest } from '../../wire/reads.ts
 import type { CommandResult, KeyEntry, Operation } from '../../wire/types.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 
-/** How long a request waits for a leader: long enough for an election. */
-const LEADER_WAIT_MS = 3000
+/** The time that a request waits for a leader beyond an election, in milliseconds. */
+const LEADER_WAIT_MS = 1000
 
 /** The range of all keys with a prefix. */
 export function prefixRange(prefix: Uint8Array): KeyRange {

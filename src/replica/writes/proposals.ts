@@ -73,7 +73,7 @@ export class Proposals {
    * Writes that wait for room in that total, and the later writes of their sessions. Log order is fixed, so a read or
    * a small write would otherwise wait for all of them. Their sessions map to their number.
    */
-  readonly #deferred: PendingWrite[] = []
+  #deferred: PendingWrite[] = []
   readonly #deferredSessions = new Map<number, number>()
   #deferredBytes = 0
   /** True while `admitDeferred` must be called after entries are applied. */
@@ -293,6 +293,20 @@ export class Proposals {
     this.#queued = []
     this.#queuedBytes = 0
     for (const { request } of queued) request?.fail(notExecuted)
+  }
+
+  /** Like `failQueued`, but only for some writes. */
+  withdraw(isWithdrawn: (write: PendingWrite) => boolean, notExecuted: ErrorDetail): void {
+    const queued = this.#queued.filter(isWithdrawn)
+    const deferred = this.#deferred.filter(isWithdrawn)
+    this.#queued = this.#queued.filter((write) => !isWithdrawn(write))
+    this.#deferred = this.#deferred.filter((write) => !isWithdrawn(write))
+    for (const write of queued) {
+      this.#queuedBytes -= write.data.length
+      this.#removeWeight(write)
+    }
+    for (const write of deferred) this.#countDeferred(write, -1)
+    for (const { request } of [...queued, ...deferred]) request?.fail(notExecuted)
   }
 
   #dropCompleted(): void {

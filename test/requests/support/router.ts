@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
 import { pino } from 'pino'
 import { type Clock, systemClock } from '../../../src/clock.ts'
 import type { LeaderHint } from '../../../src/errors.ts'
@@ -24,7 +25,11 @@ export const LIMITS = { maxKeyBytes: 100, maxValueBytes: 1 << 20, maxRequestByte
 export const CLUSTER = Buffer.from('cluster')
 
 /** The node that hosts a router. By default it is n1, has no users, and knows no leader or other node. */
-export interface NodeDeps extends Partial<Omit<RouterDeps, 'replica'>> {
+export interface NodeDeps extends Partial<Omit<RouterDeps, 'channels' | 'replica'>> {
+  readonly channels?: Pick<RouterDeps['channels'], 'to'>
+  readonly invoke?: RouterDeps['channels']['invoke']
+  readonly isStopping?: boolean
+  readonly events?: ReplicaEvents
   readonly observer?: RequestObserver
   readonly id?: string
   readonly store?: Pick<Store, 'read'> | Pick<Store, 'write'>
@@ -54,7 +59,9 @@ export function hostOf(
   const { channels = { to: () => assert.fail('there is no other node') } } = deps
   const replica = {
     store: deps.store as Store,
-    isStopping: false,
+    isStopping: deps.isStopping ?? false,
+    events: deps.events ?? new ReplicaEvents(),
+    randomBytes,
     get machine() {
       return { applied: { term: leader()?.term } } as StateMachine
     },
@@ -76,7 +83,8 @@ export function hostOf(
   const router = new Router({
     replica,
     callers,
-    channels,
+    channels: { to: (node) => channels.to(node), invoke: deps.invoke ?? (() => new Promise(() => {})) },
+    electionMs: deps.electionMs ?? 1000,
     observer,
     clock,
     ...(deps.budget && { budget: deps.budget }),

@@ -11,6 +11,7 @@ export class ForwardedStream implements IncomingListener {
   readonly #node: IncomingStream
   readonly #responder: FrameResponder
   readonly #onClosed: () => void
+  #tag: ClientRequest['tag']
 
   constructor(host: ExchangeHost, node: IncomingStream, onClosed: () => void) {
     this.#host = host
@@ -25,7 +26,9 @@ export class ForwardedStream implements IncomingListener {
       submit(this.#host, request, this.#callerOf(request), this.#responder)
   }
 
-  #callerOf({ address, connection, peerName, authorization, trace }: ClientRequest): Caller {
+  #callerOf(request: ClientRequest): Caller {
+    const { id, address, connection, peerName, authorization, trace } = request
+    const tag = (this.#tag = request.tag ?? this.#tag)
     // As with the headers of a forwarded call, only a node with a certificate is trusted to report its client's
     // certificate name.
     const isCertified = this.#node.certified !== undefined
@@ -35,6 +38,7 @@ export class ForwardedStream implements IncomingListener {
       peerName: (isCertified && peerName) || undefined,
       authorization,
       forwarded: true,
+      tag: tag && { term: tag.term, origin: tag.origin, sequence: id },
       trace,
     }
   }

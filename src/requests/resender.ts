@@ -1,0 +1,81 @@
+import type { Clock, Timer } from '../clock.ts'
+import type { Replica } from '../replica/replica.ts'
+import type { ErrorDetail } from '../wire/error-detail.ts'
+import type { Request } from './request.ts'
+
+/** The `leaderWaitMs` of the APIs. With the two election timeouts that are added, it equals etcd's request timeout. */
+export const LEADER_WAIT_MS = 5000
+
+/** A caller that requires a leader is refused after this many election timeouts without one, like a stream in etcd. */
+export const NO_LEADER_TIMEOUTS = 3
+
+/** The delay between attempts while the leader stays the same, in milliseconds. */
+const RETRY_DELAY_MS = 25
+
+export interface ResenderDeps {
+  readonly replica: Pick<Replica, 'events' | 'isStopping' | 'status'>
+  readonly clock: Clock
+  readonly electionMs: number
+}
+
+interface ResenderActions {
+  attempt(request: Request): void
+  giveUp(request: Request, error: ErrorDetail): void
+}
+
+/** Holds the requests that no leader has executed, and sends them again, in order, for as long as their callers wait. */
+export class Resender {
+  readonly #deps: ResenderDeps
+  readonly #actions: ResenderActions
+  readonly #waiting: { readonly request: Request; readonly error: ErrorDetail }[] = []
+  /** Infinity while a leader is known. */
+  #leaderlessSince: number
+  #timer: Timer | undefined
+
+  constructor(deps: ResenderDeps, actions: ResenderActions) {
+    const { clock, replica } = deps
+    this.#deps = deps
+    this.#actions = actions
+    this.#leaderlessSince = replica.status.leader === undefined ? clock.now() : Infinity
+    replica.events.status.observe(({ leader }) => {
+      this.#leaderlessSince = leader === undefined ? Math.min(this.#leaderlessSince, clock.now()) : Infinity
+      // This runs inside the driver's cycle, which must not be reentered.
+      if (leader !== undefined && this.#waiting.length > 0) clock.soon(this.#resend)
+    })
+  }
+
+  /** False once a request must get a response, even if there is no leader or its outcome is unknown. */
+  mayWait({ caller, responder, startedAt }: Request): boolean {
+    const { clock, electionMs, replica } = this.#deps
+    const { deadlineMarginMs = 0, leaderWaitMs = 0 } = responder
+    if (leaderWaitMs === 0 || replica.isStopping || caller.cancelled === true) return false
+    if ((caller.deadline ?? Infinity) - deadlineMarginMs <= Date.now()) return false
+    const now = clock.now()
+    if (caller.needsLeader === true && now - this.#leaderlessSince >= NO_LEADER_TIMEOUTS * electionMs)
+      return false
+    return now < startedAt + leaderWaitMs + 2 * electionMs
+  }
+
+  /** @param error the outcome of the last attempt, which had no effect */
+  add(request: Request, error: ErrorDetail): void {
+    if (!this.mayWait(request)) return this.#actions.giveUp(request, error)
+    this.#waiting.push({ request, error })
+    this.#timer ??= this.#deps.clock.after(RETRY_DELAY_MS, this.#resend)
+  }
+
+  readonly #resend = (): void => {
+    this.#timer?.cancel()
+    this.#timer = undefined
+    const hasLeader = this.#deps.replica.status.leader !== undefined
+    for (const { request, error } of this.#waiting.splice(0)) {
+      try {
+        // A stale read needs no leader, only a node that has begun to serve.
+        if ((hasLeader || request.method.kind === 'read') && this.mayWait(request))
+          this.#actions.attempt(request)
+        else this.add(request, error)
+      } catch (unexpected) {
+        request.abort(unexpected)
+      }
+    }
+  }
+}
