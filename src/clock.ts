@@ -21,6 +21,8 @@ export interface Clock {
   soon(run: () => void): void
   /** Overrides the wall clock in a simulation. Read it through the `timeOfDay` function. */
   timeOfDay?(): number
+  /** The total time that the event loop has spent working instead of waiting, in milliseconds. Default: 0. */
+  busyMs?(): number
 }
 
 /** The system clock. Its timers do not keep the process alive unless `keepAlive` is set. */
@@ -33,6 +35,7 @@ export function systemClock(options: { keepAlive?: boolean } = {}): Clock {
       return { cancel: () => clearTimeout(timer) }
     },
     soon: (run) => void setImmediate(run),
+    busyMs: () => Math.max(0, performance.eventLoopUtilization().active),
   }
 }
 

@@ -23,6 +23,7 @@ import type {
   Transport,
   TransportHandler,
 } from '../../src/transport/transport.ts'
+import type { MessageListener, MessageStream } from '../../src/rpc/message-stream.ts'
 
 export interface MachineWatcher {
   applied(entry: LogEntry, result: ApplyResult, hash: string): void
@@ -307,6 +308,10 @@ export class WatchedTransport implements Transport {
 
   sendSnapshot(to: NodeId, source: SnapshotSource): SnapshotTransfer {
     return this.#transport.sendSnapshot(to, source)
+  }
+
+  dialPings(to: NodeId, listener: MessageListener): MessageStream {
+    return this.#transport.dialPings!(to, listener)
   }
 
   probe(address: string): ReturnType<Transport['probe']> {

@@ -250,6 +250,21 @@ tests:
               summary: n1 keeps refusing requests
               description: It is overloaded, low on disk space or memory, or a quota is full. Check the client errors to see which.
 
+  - name: the links of a node become slow
+    interval: 1m
+    input_series:
+      - series: balsa_condition{job="balsa",instance="n1",kind="link slow"}
+        values: 0 1x10
+    alert_rule_test:
+      - { alertname: BalsaNodeIsSlow, eval_time: 4m, exp_alerts: [] }
+      - alertname: BalsaNodeIsSlow
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1, kind: link slow }
+            exp_annotations:
+              summary: n1 reports link slow
+              description: Run `balsa status`, which names the slow disk or links.
+
   - name: an issuer is down
     interval: 1m
     input_series:

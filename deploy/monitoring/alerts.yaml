@@ -49,6 +49,14 @@ groups:
           summary: 'Syncs on {{ $labels.instance }} often take more than 100 ms'
           description: Give the node a faster or dedicated disk.
 
+      - alert: BalsaNodeIsSlow
+        expr: balsa_condition{kind=~"disk slow|link slow"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} reports {{ $labels.kind }}'
+          description: Run `balsa status`, which names the slow disk or links.
+
       - alert: BalsaMemoryFillsUp
         expr: balsa_memory_budget_used_ratio > 0.8
         for: 5m

@@ -122,6 +122,10 @@ export const SETTINGS = Object.freeze({
     'Leadership moves to the healthy voter with the highest priority. 0 marks a tie-breaker.',
     0,
   ),
+  slowLeaderHandover: onOff(
+    true,
+    'Compare the disks and links of the voters, and move leadership away from a clearly slower one.',
+  ),
   maxFeatureLevel: count(
     0,
     1000,

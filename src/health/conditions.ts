@@ -97,6 +97,14 @@ const ROWS = {
     effect: 'Writes wait for this node if the majority needs it.',
     remedy: 'Stop other heavy users of the slow disk, or move the node to a faster one.',
   },
+  'link slow': {
+    shownIn: 'conditions',
+    text: ({ links }) =>
+      `round trips often take ${links.map(({ peer, roundTripMs }) => `${formatElapsed(roundTripMs)} to ${peer}`).join(' and ')}`,
+    effect: 'Requests at this node are slow, and all writes while it is the leader.',
+    remedy:
+      'Check the slow links for delay and packet loss. If the node is meant to be distant, give it a lower `--leader-priority`.',
+  },
   quota: {
     shownIn: 'conditions',
     isClusterWide: true,

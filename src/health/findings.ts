@@ -27,6 +27,7 @@ interface Facts {
   'no writes': NoFacts
   'memory low': { node: string; limitBytes: number }
   'disk slow': { writeMs: number }
+  'link slow': { links: readonly { peer: string; roundTripMs: number }[] }
   quota: NoFacts
   'rate limit': { client: string }
   archive: { archive: ArchiveProgress }

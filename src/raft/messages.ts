@@ -102,6 +102,8 @@ export interface ReadIndexReply extends Envelope {
 /** Transfers leadership: the receiver has the leader's whole log and must campaign immediately (§3.10). */
 export interface TimeoutNow extends Envelope {
   readonly type: 'timeoutNow'
+  /** Not part of Raft: an operator requested the transfer. */
+  readonly isManual?: true
 }
 
 export type Message =

@@ -9,8 +9,9 @@ import type { NodeId } from './types.ts'
  * 1. The leader stops accepting proposals, but keeps replicating.
  * 2. Once one of the target nodes has the whole log, the leader instructs it, and no other node, to campaign
  *    immediately (TimeoutNow).
- * 3. If the leader has not been replaced within an election timeout, or loses its connections to all targets, it
- *    aborts the transfer and accepts proposals again.
+ * 3. If no target is ready within an election timeout, the leader has not been replaced within another, or it loses
+ *    its connections to all targets, it aborts the transfer and accepts proposals again. Each of the two waits takes a
+ *    round trip, which on a slow link is most of an election timeout.
  */
 export class Transfer {
   readonly #state: RaftState
@@ -81,6 +82,7 @@ export class Transfer {
       output.send({ type: 'timeoutNow', from, to, term: currentTerm })
       for (const other of this.#alive.keys()) if (other !== to) this.#alive.delete(other)
       this.#sentTimeoutNow = true
+      this.#ticks = 0
       return
     }
   }

@@ -17,7 +17,7 @@ export interface DialOptions {
   /** Flow-control window: how many unread bytes the peer may send. Default: 64 KiB. */
   readonly windowBytes?: number
   /** Pings an idle peer, and closes the connection if nothing arrives in time. Default: no pings. */
-  readonly keepalive?: KeepaliveOptions
+  readonly keepalive?: KeepaliveOptions | undefined
   /** If true, the connection does not keep the process running. */
   readonly background?: boolean
   /** Closes the connection when its last stream closes. */

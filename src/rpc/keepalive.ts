@@ -6,6 +6,8 @@ export interface KeepaliveOptions {
   /** The connection is considered dead if nothing arrives for this long after a ping, in milliseconds. */
   readonly timeoutMs: number
   readonly clock: Clock
+  /** A stream with this path has a connection to itself, and detects silence without these pings. */
+  readonly exceptPath?: string
 }
 
 /** A connection that can be pinged. */

@@ -340,6 +340,7 @@ class ClientConnection implements AcceptedConnection {
       headers.memo = this.#contextOf(path, handler, headers, timeoutMs)
       return new AcceptedCall(stream, headers.memo as UnaryContext)
     }
+    if (path === this.#options.keepalive?.exceptPath) this.#keepalive?.stop()
     return this.#acceptStream(stream, path, headers, timeoutMs)
   }
 

@@ -39,7 +39,7 @@ import type { RequestObserver } from '../telemetry/observer.ts'
 import type { StreamTransport } from '../transport/stream-transport.ts'
 import type { StatusRequest } from '../wire/cluster.ts'
 import { clusterMethods } from '../wire/proto.ts'
-import { forwardMethod, kvMethods } from '../wire/services.ts'
+import { forwardMethod, kvMethods, pingMethod } from '../wire/services.ts'
 import type { NodeCertificates } from './certificates.ts'
 import type { Feature, FeatureDeps, FeatureStatus } from './features.ts'
 import type { EtcdNodeDeps } from '../api/etcd/node.ts'
@@ -227,6 +227,7 @@ function balsaApis(
     ],
     [
       ...deps.transport.streamHandlers,
+      [pingMethod.path, (stream) => replica.speed.accept(stream)],
       [kvMethods.Exchange.path, exchanges.handleRelayed],
       [forwardMethod.path, exchanges.handleForwarded],
     ],

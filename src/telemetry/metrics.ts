@@ -255,6 +255,13 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
   gauge('balsa_raft_commit_index', 'Last log index known to be committed', ({ view }) => view.commitIndex),
   gauge('balsa_raft_applied_index', 'Last log index applied', ({ view }) => view.lastApplied),
   {
+    name: 'balsa_peer_round_trip_seconds',
+    type: 'gauge',
+    labels: ['peer'],
+    help: 'Round trip to another voter, p95 over 8 seconds',
+    read: ({ view }) => [...(view.roundTrips ?? [])].map(([id, { highMs }]) => [highMs / 1000, id] as const),
+  },
+  {
     name: 'balsa_raft_follower_lag_entries',
     type: 'gauge',
     labels: ['follower'],

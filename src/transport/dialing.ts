@@ -7,7 +7,7 @@ import type { KeepaliveOptions } from '../rpc/keepalive.ts'
 import type { Dial } from '../rpc/message-stream.ts'
 import type { DialTls } from '../rpc/tls/dialer.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
-import { connectMethod } from '../wire/services.ts'
+import { connectMethod, pingMethod } from '../wire/services.ts'
 import { NODE_HEADER, nodeHeaderOf } from './hello.ts'
 import type { PeerIdentity } from './transport.ts'
 
@@ -24,7 +24,7 @@ export const PEER_WINDOW_BYTES = 1024 * 1024
  * @param electionMs the election timeout, in milliseconds
  */
 export function peerKeepalive(electionMs: number, clock: Clock): KeepaliveOptions {
-  return { everyMs: Math.ceil(electionMs / 2), timeoutMs: electionMs, clock }
+  return { everyMs: Math.ceil(electionMs / 2), timeoutMs: electionMs, clock, exceptPath: pingMethod.path }
 }
 
 /**
@@ -54,7 +54,10 @@ export type PeerDial = Dial & { readonly hints?: AddressHints | undefined }
 
 /** Opens streams to other nodes, each on its own connection. The transport decides when to redial. */
 export function dialPeers(options: DialOptions): PeerDial {
-  const dial: Dial = (address, path, listener) =>
-    new DialedStream(address, path, { ...options, checksIdentity: path === connectMethod.path }, listener)
+  const dial: Dial = (address, path, listener) => {
+    const keepalive = path === options.keepalive?.exceptPath ? undefined : options.keepalive
+    const checksIdentity = path === connectMethod.path
+    return new DialedStream(address, path, { ...options, keepalive, checksIdentity }, listener)
+  }
   return Object.assign(dial, { hints: options.hosts?.hints })
 }

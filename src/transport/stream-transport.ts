@@ -2,9 +2,9 @@ import type { Clock, Timer } from '../clock.ts'
 import type { Message } from '../raft/messages.ts'
 import type { NodeId } from '../raft/types.ts'
 import { splitAddress } from '../rpc/dialed-connection.ts'
-import type { IncomingStream, StreamHandler } from '../rpc/message-stream.ts'
+import type { IncomingStream, MessageListener, MessageStream, StreamHandler } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
-import { connectMethod, snapshotMethod } from '../wire/services.ts'
+import { connectMethod, pingMethod, snapshotMethod } from '../wire/services.ts'
 import type { PeerDial } from './dialing.ts'
 import { FEATURES, PEER_PROTOCOL, type LocalIdentity, type ProtocolRange } from './hello.ts'
 import {
@@ -218,6 +218,10 @@ export class StreamTransport implements Transport {
 
   sendSnapshot(to: NodeId, source: SnapshotSource): SnapshotTransfer {
     return this.#snapshots!.send(to, source)
+  }
+
+  dialPings(to: NodeId, listener: MessageListener): MessageStream {
+    return this.#options.dial(this.#addresses.next(to), pingMethod.path, listener)
   }
 
   probe(address: string): Promise<ForeignNode | undefined> {

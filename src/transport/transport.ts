@@ -2,6 +2,7 @@ import type { Message } from '../raft/messages.ts'
 import type { NodeId } from '../raft/types.ts'
 import type { Verdict, Hello } from '../wire/hello.ts'
 import type { SnapshotOffer } from '../wire/snapshot-frame.ts'
+import type { MessageListener, MessageStream } from '../rpc/message-stream.ts'
 
 /** The identity of a peer, from its Hello. */
 export interface PeerIdentity {
@@ -108,6 +109,8 @@ export interface Transport {
    * the transfer.
    */
   sendSnapshot(to: NodeId, source: SnapshotSource): SnapshotTransfer
+  /** Opens `Raft.Ping` to a connected peer, on a separate connection. Without it, links are not measured. */
+  dialPings?(to: NodeId, listener: MessageListener): MessageStream
   /** Asks the node at an address for its cluster. Resolves to undefined unless it responds, and belongs to another. */
   probe(address: string): Promise<ForeignNode | undefined>
   /** @param finalRefusal an optional refusal to send to every connected peer before closing */

@@ -97,7 +97,8 @@ function writeMessage(writer: Writer, message: Message): void {
       writer.optionalUint(3, message.leaderCommit)
       break
     case 'timeoutNow':
-      break // no fields beyond the envelope
+      writer.optionalBool(1, message.isManual === true)
+      break
   }
   writer.end(body)
 }
@@ -243,7 +244,7 @@ function readBody(envelope: Envelope, field: number, body: Reader): Message {
       }
     }
     case BODY_FIELD.timeoutNow:
-      return { type: 'timeoutNow', from, to, term }
+      return { type: 'timeoutNow', from, to, term, ...(readNumbers(body)[0] > 0 && { isManual: true }) }
     case BODY_FIELD.readIndex:
       return { type: 'readIndex', from, to, term, context: readNumbers(body)[0] }
     case BODY_FIELD.readIndexReply: {

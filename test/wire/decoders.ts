@@ -47,6 +47,7 @@ import { EMPTY_RECORD, recordedLease, revisionRecord } from '../../src/wire/revi
 import { followRequest, followResponse, followStatus } from '../../src/wire/follow.ts'
 import { statusRequest } from '../../src/wire/cluster.ts'
 import { logLevelRequest, logLevelResponse } from '../../src/wire/log-level.ts'
+import { ping } from '../../src/wire/ping.ts'
 
 type Bytes = Uint8Array
 type ErrorClass = abstract new (...args: never[]) => Error
@@ -170,6 +171,17 @@ export const DECODERS: readonly Decoder[] = [
   onWire('decodeErrorDetail', decodeErrorDetail, [encodeErrorDetail(refusal)]),
   onWire('configurationCodec', (bytes) => configurationCodec.decode(bytes), [
     configurationCodec.encode(configuration),
+  ]),
+  onWire('ping', ping.decode, [
+    ping.encode({
+      from: 'n1',
+      busyMs: 7,
+      report: {
+        sync: { lowMs: 1, highMs: 2 },
+        links: [{ peer: 'n2', lowMs: 3, highMs: 400 }],
+        isSurveying: true,
+      },
+    }),
   ]),
   onWire('recordedLease', recordedLease.decode, [recordedLease.encode(lease)]),
   unlimited(onWire('revisionRecord', revisionRecord.decode, [revisionRecord.encode(record)])),

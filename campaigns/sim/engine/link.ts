@@ -8,6 +8,10 @@ export class Link {
   reordering = 0
   /** Extra latency per frame, in milliseconds: usually slightly more than this, occasionally much more. */
   slowMs = 0
+  /** Constant extra latency, in milliseconds. */
+  addedMs = 0
+  /** The probability that TCP must retransmit a frame, which also holds up those behind it. */
+  packetLoss = 0
   /** Picks Raft frames to lose. */
   loses: ((frame: Uint8Array) => boolean) | undefined
 }

@@ -46,7 +46,7 @@ export function environmentOf(
     clientAddress: clientAddress(config.id),
     accounts: new ClientAccounts(clock),
     backlog: new NodeBacklog(config.responseBytes, clock),
-    dial: network.dialer(process, config.electionMs * 1.5),
+    dial: network.dialer(process, config.electionMs * 1.5, [[NODE_HEADER, nodeHeader]]),
     openChannel: (address) => simulatedChannel(dialWith, address),
     archiveIo: { journal: { written: Promise.resolve(), read: async () => [], append() {}, remove() {} } },
   }

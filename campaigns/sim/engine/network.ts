@@ -20,6 +20,9 @@ export const CLIENT_STALL_TIMEOUT_MS = 6000
 /** How long a connection attempt to an unreachable host takes, in milliseconds. */
 const CONNECT_TIMEOUT_MS = 1000
 
+/** Linux's shortest retransmission timeout. It doubles with each attempt. */
+const RETRANSMIT_MS = 200
+
 /**
  * The network between hosts. Connections preserve order, stall while a link is blocked, and break if it stays
  * blocked. Data sent on a broken connection may still arrive.
@@ -114,7 +117,8 @@ export class Network {
 
   /** The latency of the next frame, in milliseconds. */
   delay(link: Link): number {
-    const usual = this.latencyMs + this.rng.exponential(this.latencyMs)
+    let usual = this.latencyMs + this.rng.exponential(this.latencyMs) + link.addedMs
+    for (let waitMs = RETRANSMIT_MS; this.rng.chance(link.packetLoss); waitMs *= 2) usual += waitMs
     return link.slowMs === 0 ? usual : usual + this.rng.heavyTailed(link.slowMs, 1.1, 4000)
   }
 

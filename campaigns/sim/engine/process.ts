@@ -10,9 +10,12 @@ export class Process {
   readonly clock: SimulatedClock
   /** The time that each turn of its event loop takes, in milliseconds. */
   turnMs = 0
+  /** The total length of its pauses, on its own clock. */
+  pausedMs = 0
   readonly #events: Events
   #alive = true
   #paused = false
+  #pausedAt = 0
   #resumedAt = -1
   #backlog: (() => void)[] = []
 
@@ -44,6 +47,7 @@ export class Process {
 
   /** Suspends the process, like SIGSTOP. Input is queued in the meantime. */
   pause(): void {
+    if (!this.#paused) this.#pausedAt = this.clock.now()
     this.#paused = true
   }
 
@@ -51,6 +55,7 @@ export class Process {
   resume(): void {
     if (!this.#paused) return
     this.#paused = false
+    this.pausedMs += this.clock.now() - this.#pausedAt
     this.#resumedAt = this.#events.now
     const backlog = this.#backlog
     this.#backlog = []
@@ -86,6 +91,11 @@ class SimulatedClock implements Clock {
 
   now(): number {
     return this.#baseMs + (this.#events.now - this.#since) * this.#rate
+  }
+
+  /** Simulated work takes no time, so a pause stands for a long turn of the event loop. */
+  busyMs(): number {
+    return this.#process.pausedMs
   }
 
   timeOfDay(): number {

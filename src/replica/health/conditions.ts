@@ -27,6 +27,7 @@ export interface HealthView {
   readonly memory?: MemoryStatus | undefined
   readonly isOutOfSpace?: boolean
   readonly slowWriteMs?: number | undefined
+  readonly slowness?: Finding<'disk slow' | 'link slow'> | undefined
   readonly isQuotaRejecting?: boolean
   /** A client that has recently been refused for exceeding its rate limit. */
   readonly rateLimited?: string | undefined
@@ -56,7 +57,7 @@ export function conditionsOf(view: HealthView): NodeCondition[] {
  * only through `notReady`, whose changes are published to the clients that watch it.
  */
 export function findingsOf(view: Omit<HealthView, 'alarm'>): Finding[] {
-  const { archive, follow, lowSpaceBytes, memory, rateLimited, slowWriteMs, toReplay = 0 } = view
+  const { archive, follow, lowSpaceBytes, memory, rateLimited, slowness, slowWriteMs, toReplay = 0 } = view
   const findings: Finding[] = []
   if (view.leader === undefined) findings.push({ kind: 'no leader', peers: view.peers })
   if (toReplay > 0) findings.push({ kind: 'replaying', entries: toReplay })
@@ -65,6 +66,7 @@ export function findingsOf(view: Omit<HealthView, 'alarm'>): Finding[] {
   if (memory?.isLow) findings.push({ kind: 'memory low', node: memory.node, limitBytes: memory.limitBytes })
   if (view.isOutOfSpace && lowSpaceBytes === undefined) findings.push({ kind: 'no writes' })
   if (slowWriteMs !== undefined) findings.push({ kind: 'disk slow', writeMs: slowWriteMs })
+  if (slowness && !findings.some(({ kind }) => kind === slowness.kind)) findings.push(slowness)
   if (view.notReady) findings.push(view.notReady)
   if (view.isQuotaRejecting) findings.push({ kind: 'quota' })
   if (rateLimited !== undefined) findings.push({ kind: 'rate limit', client: rateLimited })

@@ -1,5 +1,5 @@
 import type { Heartbeat, HeartbeatReply, Message } from '../../raft/messages.ts'
-import { EntryKind, type LogIndex, type NodeId } from '../../raft/types.ts'
+import { EntryKind, type LogIndex, type NodeId, type Term } from '../../raft/types.ts'
 import type { RaftNode } from '../../raft/node.ts'
 import { ownEntry, type PendingWrite } from '../pending.ts'
 import type { SpaceGuard } from '../health/disk-space.ts'
@@ -31,6 +31,10 @@ export class LifecycleNotes {
   readonly replies = new Map<NodeId, HeartbeatReply>()
   /** The stop verdicts to send. */
   readonly verdicts = new Map<NodeId, string>()
+  /** True during a leadership transfer that an operator has requested. TimeoutNow passes it on. */
+  isTransferManual = false
+  /** The last term for which an operator chose this node as the leader, and when. */
+  manualLeader: { readonly term: Term; readonly at: number } | undefined
 }
 
 /**
@@ -65,6 +69,8 @@ export class HeartbeatNotes {
         if (this.lifecycle.isOutOfSpace) messages[i] = { ...(messages[i] as Heartbeat), isOutOfSpace: true }
         if (stopVerdict !== undefined) messages[i] = { ...(messages[i] as Heartbeat), stopVerdict }
       }
+      if (message.type === 'timeoutNow' && this.lifecycle.isTransferManual)
+        messages[i] = { ...message, isManual: true }
       if (message.type !== 'heartbeatReply') continue
       const { departure, isBehind } = this.#deps.lifecycle
       const condition = departure ?? (isBehind ? 'behind' : undefined)

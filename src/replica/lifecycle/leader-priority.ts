@@ -6,6 +6,10 @@ import { type LeadershipTransfer, priorityOf } from './leadership-transfer.ts'
 import { type FollowerHealth, impairmentIn } from './follower-health.ts'
 import type { LifecycleDeps } from './readiness.ts'
 import type { SpaceGuard } from '../health/disk-space.ts'
+import { formatElapsed } from '../../format.ts'
+import { textOf } from '../../health/conditions.ts'
+import type { PeerView } from '../peers/peers.ts'
+import type { SpeedMonitor } from '../speed/speed-monitor.ts'
 
 /** How long a voter must be healthy before it gets the leadership, in election timeouts. */
 const STABLE_TIMEOUTS = 10
@@ -17,6 +21,7 @@ interface LeaderPriorityDeps extends LifecycleDeps {
   readonly followers: FollowerHealth
   readonly leadership: Pick<LeadershipTransfer, 'transferTo'>
   readonly spaceGuard: Pick<SpaceGuard, 'hasMajority' | 'lowSpaceBytes'>
+  readonly speed: Pick<SpeedMonitor, 'comparison' | 'faster'>
   readonly logger: Pick<Logger, 'info' | 'warn'>
 }
 
@@ -27,6 +32,8 @@ interface LeaderPriorityDeps extends LifecycleDeps {
  *
  * A node that is low on disk space never gets the leadership. If it has it, it hands over whatever the priorities,
  * provided that the others could accept writes without it.
+ *
+ * Among voters of equal priority, a leader hands over to one that has proven to be clearly faster.
  */
 export class LeaderPriority {
   readonly #settings: Pick<NodeConfig, 'electionMs' | 'leaderPriority'>
@@ -41,39 +48,54 @@ export class LeaderPriority {
 
   /** Call it once per heartbeat. */
   check(): void {
-    const { clock, driver, followers, members, notes, peers, spaceGuard } = this.#deps
+    const { clock, driver, followers, members, notes, peers, spaceGuard, speed } = this.#deps
     const { role, transferring } = driver.status
     if (role !== 'leader' || transferring || this.#isTransferring || notes.departure === 'leaving') return
     const isLow = spaceGuard.lowSpaceBytes !== undefined && spaceGuard.hasMajority(peers.view())
+    const { comparison, faster } = speed
     const preferred = []
     for (const peer of peers.view())
-      if (peer.connected && (isLow || priorityOf(peer) > this.#settings.leaderPriority)) preferred.push(peer)
+      if (
+        peer.connected &&
+        (isLow || faster.includes(peer.id) || priorityOf(peer) > this.#settings.leaderPriority)
+      )
+        preferred.push(peer)
     if (preferred.length === 0) return
     const health = followers.observe()
     const now = clock.now()
+    const commitMs = ({ id }: PeerView): number => comparison.commitMs(id, 'highMs')
     const target = preferred
-      .sort((a, b) => priorityOf(b) - priorityOf(a))
+      .sort((a, b) => priorityOf(b) - priorityOf(a) || commitMs(a) - commitMs(b))
       .find(({ id }) => {
         const follower = health.get(id)
         if (follower === undefined || impairmentIn(follower) !== undefined) return false
         const canLead = members.configuration.voters.includes(id) && peers.has(id, TRANSFER_FEATURE)
-        return canLead && now - follower.healthySince >= this.#stableMs(id, now, isLow)
+        return canLead && now - follower.healthySince >= this.#stableMs(id, now, isLow || faster.includes(id))
       })
     if (target === undefined || members.isChanging) return
     this.#attempts.set(target.id, { count: this.#recentAttempts(target.id, now) + 1, at: now })
     this.#isTransferring = true
-    const reason = isLow
-      ? 'this node is low on disk space'
-      : `it has --leader-priority ${priorityOf(target)}, and this node has ${this.#settings.leaderPriority}`
+    const reason = isLow ? 'this node is low on disk space' : this.#advantageOf(target)
     // This runs inside the driver's cycle, which must not be reentered.
     clock.soon(() => void this.#transfer(target.id, reason))
+  }
+
+  #advantageOf(target: PeerView): string {
+    const { leaderPriority } = this.#settings
+    if (priorityOf(target) > leaderPriority)
+      return `it has --leader-priority ${priorityOf(target)}, and this node has ${leaderPriority}`
+    const { members, speed } = this.#deps
+    const theirs = formatElapsed(speed.comparison.commitMs(target.id, 'highMs'))
+    const ours = formatElapsed(speed.comparison.commitMs(members.self, 'lowMs'))
+    const cause = textOf(speed.comparison.causeOf(members.self, target.id))
+    return `it would commit in ${theirs}, and this node needs ${ours}: ${cause}`
   }
 
   async #transfer(to: NodeId, reason: string): Promise<void> {
     const { followers, leadership, logger } = this.#deps
     logger.info({ to }, `transferring leadership to ${to}, because ${reason}`)
     try {
-      await leadership.transferTo(to)
+      await leadership.transferTo(to, false)
     } catch (error) {
       logger.warn({ to }, `cannot transfer leadership, and will try again later: ${(error as Error).message}`)
     }
@@ -81,10 +103,10 @@ export class LeaderPriority {
     this.#isTransferring = false
   }
 
-  #stableMs(id: NodeId, now: number, isLow: boolean): number {
+  #stableMs(id: NodeId, now: number, isUrgent: boolean): number {
     const { electionMs, leaderPriority } = this.#settings
     const factor = 2 ** this.#recentAttempts(id, now)
-    const timeouts = isLow || leaderPriority === 0 ? factor - 1 : STABLE_TIMEOUTS * factor
+    const timeouts = isUrgent || leaderPriority === 0 ? factor - 1 : STABLE_TIMEOUTS * factor
     return Math.min(timeouts, MAX_STABLE_TIMEOUTS) * electionMs
   }
 

@@ -8,6 +8,7 @@ import type { Driver } from '../driver.ts'
 import type { Members } from '../membership/members.ts'
 import type { PeerView } from '../peers/peers.ts'
 import { describeImpaired, type ImpairmentOf } from './follower-health.ts'
+import type { LifecycleNotes } from './heartbeat-notes.ts'
 
 /**
  * The maximum time a stopping node waits for a new leader, and then again for in-flight requests, in milliseconds.
@@ -29,6 +30,8 @@ export interface LeadershipTransferDeps {
   readonly impairmentOf: ImpairmentOf
   /** This node's `--leader-priority`. */
   readonly priority: number
+  readonly seemsFaster: (id: NodeId, than: NodeId) => boolean
+  readonly notes: Pick<LifecycleNotes, 'isTransferManual' | 'manualLeader'>
   readonly logger: Pick<Logger, 'warn'>
 }
 
@@ -53,17 +56,23 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Transfers leadership and resolves once the new leader is known. Clients wait in the meantime, for less than an
-   * election timeout.
+   * Transfers leadership and resolves once the new leader is known. Clients wait in the meantime, for at most two
+   * election timeouts.
    *
-   * @param to the target node. Default: whichever of the fit voters with the highest priority is ready first
+   * @param to the target node. Default: whichever of the fit voters with the highest priority is ready first,
+   *   unless it is clearly slower than another
+   * @param isManual false if no operator has requested it, so that the new leader may hand over if it is slow
    * @throws InvalidArgumentError if the target is not a member
    * @throws UnavailableError if this node is not the leader, or no eligible node is connected
    * @throws TimeoutError if no other node took over in time. This node then remains leader if it can.
    */
-  async transferTo(to?: NodeId): Promise<NewLeader> {
+  async transferTo(to?: NodeId, isManual = true): Promise<NewLeader> {
     const { impairmentOf, logger, members, peers, priority } = this.#deps
-    const result = await this.#transfer(to, (successors) => this.#preferred(this.#harmless(successors)))
+    const result = await this.#transfer(
+      to,
+      (successors) => this.#preferred(this.#harmless(successors)),
+      isManual,
+    )
     const successor = peers().find(({ id }) => id === result.leader)
     if (successor !== undefined && priorityOf(successor) < priority && !impairmentOf(members.self))
       logger.warn(
@@ -75,16 +84,22 @@ export class LeadershipTransfer {
   async #transfer(
     to: NodeId | undefined,
     choose: (successors: readonly PeerView[]) => readonly PeerView[],
+    isManual = false,
   ): Promise<NewLeader> {
-    const { clock, driver, electionMs, members } = this.#deps
-    const { role, leader: current, term } = driver.status
+    const { clock, driver, electionMs, members, notes } = this.#deps
+    const { role, leader: current, term, transferring } = driver.status
     if (role !== 'leader')
       throw new UnavailableError(`${members.self} is not the leader: ${current ?? 'no leader is known'}`)
-    if (to === members.self) return { leader: to, term }
+    if (to === members.self) {
+      if (isManual) notes.manualLeader = { term, at: clock.now() }
+      return { leader: to, term }
+    }
     const successors = choose(this.#successors(to)).map(({ id }) => id)
+    // The core ignores a second transfer.
+    if (!transferring) notes.isTransferManual = isManual
     const ended = new Promise<void>((resolve) => this.#waiters.push(resolve))
     driver.input({ type: 'transferLeadership', to: successors })
-    // The core gives up after one election timeout, and it may take another for a new leader to become known.
+    // The core gives up within two election timeouts, and it may take another for a new leader to become known.
     await waitAtMost(clock, 3 * electionMs, ended)
     const { leader } = driver.status
     if (leader !== undefined && leader !== members.self && (to ?? leader) === leader)
@@ -127,6 +142,7 @@ export class LeadershipTransfer {
   }
 
   #end(): void {
+    this.#deps.notes.isTransferManual = false
     for (const resolve of this.#waiters.splice(0)) resolve()
   }
 
@@ -144,10 +160,12 @@ export class LeadershipTransfer {
   }
 
   #preferred(successors: readonly PeerView[]): readonly PeerView[] {
-    const { impairmentOf, members } = this.#deps
+    const { impairmentOf, seemsFaster, members } = this.#deps
     const fit = successors.filter(({ id }) => members.configuration.voters.includes(id) && !impairmentOf(id))
     const highest = Math.max(...fit.map(priorityOf))
-    return fit.length === 0 ? successors : fit.filter((peer) => priorityOf(peer) === highest)
+    const best = fit.filter((peer) => priorityOf(peer) === highest)
+    const fast = best.filter(({ id }) => !best.some((other) => seemsFaster(other.id, id)))
+    return fast.length === 0 ? successors : fast
   }
 
   /** Returns the nodes that can take over, out of `to` or, by default, all peers. */

@@ -17,7 +17,7 @@ import { FastWrites } from '../writes/fast-writes.ts'
 import { LeadershipTransfer } from '../lifecycle/leadership-transfer.ts'
 import { LifecycleNotes } from '../lifecycle/heartbeat-notes.ts'
 import { Departure } from '../lifecycle/departure.ts'
-import { FollowerHealth, impairmentIn } from '../lifecycle/follower-health.ts'
+import { FollowerHealth, impairmentIn, type ImpairmentOf } from '../lifecycle/follower-health.ts'
 import { LeaderPriority } from '../lifecycle/leader-priority.ts'
 import { type LifecycleDeps, Readiness } from '../lifecycle/readiness.ts'
 import { Store } from '../store.ts'
@@ -38,6 +38,7 @@ import { wireDriver } from './driver.ts'
 import type { ErrorHandler } from '../../error-handler.ts'
 import type { Driver } from '../driver.ts'
 import type { Watches } from '../../watch/watches.ts'
+import { SpeedMonitor } from '../speed/speed-monitor.ts'
 
 export interface ReplicaDeps {
   readonly transport: Transport
@@ -102,6 +103,7 @@ interface LifecycleParts {
   readonly followers: FollowerHealth
   readonly memberChanges: MemberChanges
   readonly leadership: LeadershipTransfer
+  readonly speed: SpeedMonitor
   readonly readiness: Readiness
   readonly departure: Departure
 }
@@ -284,12 +286,13 @@ function drivenParts(
 
 function lifecycleParts(
   config: NodeConfig,
-  { clientAddress, clock, logger }: ReplicaDeps,
-  { directory, events, members, notes, raft, state }: CoreParts,
+  deps: ReplicaDeps,
+  { directory, events, logWrites, members, notes, raft, state }: CoreParts,
   { clientAddressOf, memory, peers, spaceGuard }: GuardParts,
   driver: Driver,
 ): LifecycleParts {
   const { electionMs, id } = config
+  const { clientAddress, clock, logger } = deps
   const { incarnation } = directory.identity
   const addresses = new PeerAddresses({
     members,
@@ -314,19 +317,10 @@ function lifecycleParts(
     ownPeerAddress: () => addresses.own,
     incarnationOf: (node) => (node === id ? incarnation : directory.peerIncarnations().get(node)),
   })
-  const leadership = new LeadershipTransfer({
-    clock,
-    driver,
-    logger,
-    members,
-    electionMs,
-    peers: () => peers.view(),
-    impairmentOf: (node) => impairmentIn(followers.reportOf(node)),
-    priority: config.leaderPriority,
-  })
+  const { leadership, speed } = leadershipParts(config, deps, shared, { driver, followers, logWrites })
   const readiness = new Readiness(config, { ...shared, events, peers })
   const departure = new Departure(config, { ...shared, followers, logger })
-  const priority = new LeaderPriority(config, { ...shared, followers, leadership, logger, spaceGuard })
+  const priority = new LeaderPriority(config, { ...shared, followers, leadership, logger, spaceGuard, speed })
   const checkLeases = leaseLimitWarning(logger)
   let checkAt = 0
   events.status.subscribe((status) => {
@@ -349,5 +343,26 @@ function lifecycleParts(
     readiness.update()
     checkLeases(state.machine.leases.size)
   })
-  return { addresses, memberChanges, leadership, followers, readiness, departure }
+  return { addresses, memberChanges, leadership, followers, readiness, departure, speed }
+}
+
+function leadershipParts(
+  { electionMs, leaderPriority: priority }: NodeConfig,
+  { logger, transport }: ReplicaDeps,
+  shared: LifecycleDeps,
+  { driver, followers, logWrites }: Pick<ReplicaParts, 'driver' | 'followers' | 'logWrites'>,
+): Pick<LifecycleParts, 'leadership' | 'speed'> {
+  const impairmentOf: ImpairmentOf = (node) => impairmentIn(followers.reportOf(node))
+  const speed = new SpeedMonitor({ ...shared, impairmentOf, logWrites, priority, transport })
+  const leadership = new LeadershipTransfer({
+    ...shared,
+    driver,
+    logger,
+    electionMs,
+    impairmentOf,
+    priority,
+    peers: () => shared.peers.view(),
+    seemsFaster: (node, than) => speed.comparison.seemsFaster(node, than),
+  })
+  return { leadership, speed }
 }

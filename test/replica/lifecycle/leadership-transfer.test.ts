@@ -43,6 +43,8 @@ class Fixture {
       electionMs: ELECTION_MS,
       impairmentOf: (id) => (this.lowOnDisk.has(id) ? 'lowDisk' : undefined),
       priority: 1,
+      seemsFaster: () => false,
+      notes: { isTransferManual: false, manualLeader: undefined },
       logger: { warn() {} },
     })
   }

@@ -41,7 +41,8 @@ type Node = AssembledNode & { readonly id: string }
 async function startNode(process: Process, clock: Clock, disk: SimulatedDisk): Promise<Node> {
   const id = process.name
   const peers = new Map(IDS.map((peer) => [peer, peerAddress(peer)]))
-  const config = { ...resolveConfig({}).config, id, peers }
+  // Pings run on their own timers, and would be counted for whichever request they coincide with.
+  const config = { ...resolveConfig({}).config, id, peers, slowLeaderHandover: false }
   const loaded = await loadReplica(config, {
     disk: disk.mount(process),
     clock,

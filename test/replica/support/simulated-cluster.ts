@@ -14,6 +14,8 @@ import { StreamTransport } from '../../../src/transport/stream-transport.ts'
 import { decodeCommand } from '../../../src/wire/command.ts'
 import { RecordedWrite } from './driven.ts'
 import { Scheduler } from '../../../src/scheduler.ts'
+import { pingMethod } from '../../../src/wire/services.ts'
+import type { Link } from '../../../campaigns/sim/engine/link.ts'
 
 const ignore = (): void => {}
 
@@ -80,6 +82,17 @@ export class SimulatedCluster {
     this.#disks.get(id)!.behavior.freeBytes = isLow ? 1000 : 2 ** 40
   }
 
+  setSyncMs(id: string, syncMs: number): void {
+    Object.assign(this.#disks.get(id)!.behavior, { syncMs, maxSyncMs: syncMs })
+  }
+
+  /** Changes a node's links in both directions. */
+  setLinks(id: string, change: Partial<Link>, others = this.ids): void {
+    for (const other of others)
+      for (const link of [this.network.link(id, other), this.network.link(other, id)])
+        Object.assign(link, change)
+  }
+
   hangDisk(id: string): void {
     this.#disks.get(id)!.behavior.hangs = true
   }
@@ -140,7 +153,9 @@ export class SimulatedCluster {
       scheduler: new Scheduler(clock),
       seed: this.ids.indexOf(id),
     })
-    this.network.listen(peerAddress(id), process, transport.streamHandlers)
+    const handlers = new Map(transport.streamHandlers)
+    handlers.set(pingMethod.path, (stream) => replica.speed.accept(stream))
+    this.network.listen(peerAddress(id), process, handlers)
     await replica.start(peerAddress(id))
     this.#replicas.set(id, replica)
   }

@@ -39,7 +39,7 @@ const HELP_GROUPS: readonly (readonly [heading: string, keys: RegExp])[] = [
   ['Options:', /^(id|data|memory|cors)$|listen$|advertise$/i],
   [
     'Cluster:',
-    /^(peers|join|joinAs|bootstrap|selfRepair|voters|removeAfterMs|leaderPriority|clusterName)$|Feature/,
+    /^(peers|join|joinAs|bootstrap|selfRepair|voters|removeAfterMs|leaderPriority|clusterName)$|Feature|Handover/,
   ],
   ['TLS:', /^(tls|peerTls)/],
   ['Standby:', /^follow/],
