@@ -91,7 +91,9 @@ export class BalsaCluster extends Cluster {
   start(node: NodeProcess): void {
     const { cli = CLI, env = {}, nodeFlags: flags = [] } = this.#build
     const { BALSA_NODE = process.execPath, NODE_OPTIONS } = { ...process.env, ...env }
-    const peers = this.nodes.map((to) => `${to.id}=${this.#latency?.peerAddress(node, to) ?? to.peerAddress}`)
+    const peers = this.nodes.map(
+      (to) => `${to.id}=${this.#latency?.peerAddress(node, to) ?? this.peerAddressOf(to)}`,
+    )
     const command = [
       ...[BALSA_NODE, ...nodeFlags(flags, NODE_OPTIONS), cli, 'serve', '--with-parent'],
       ...[

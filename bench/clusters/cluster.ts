@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { Network } from './network.ts'
 import { ETCD_KV, NodeProcess, PEER_PORT_OFFSET } from './node.ts'
 import { freeBasePort } from './ports.ts'
 import type { UnaryMethod } from './unary.ts'
@@ -21,11 +22,14 @@ export interface ClusterOptions {
   readonly launcher?: (id: string, command: readonly string[]) => readonly string[]
   /** The time limit of a start or a request. Default: one minute. */
   readonly timeoutMs?: number
+  /** Connects the nodes through {@link Cluster.network}, whose links can be slowed or cut. */
+  readonly hasNetwork?: boolean
 }
 
 /** The options with their defaults, and the nodes, which are not started yet. */
-export interface Layout extends Required<Omit<ClusterOptions, 'nodes' | 'basePort'>> {
+export interface Layout extends Required<Omit<ClusterOptions, 'nodes' | 'basePort' | 'hasNetwork'>> {
   readonly nodes: readonly NodeProcess[]
+  readonly network: Network | undefined
   readonly isTemporary: boolean
 }
 
@@ -35,7 +39,16 @@ export async function layOut(options: ClusterOptions): Promise<Layout> {
   const dir = options.dir ?? (await mkdtemp(join(tmpdir(), 'balsa-bench-')))
   await mkdir(dir, { recursive: true })
   const processes = Array.from({ length: nodes }, (_, i) => new NodeProcess(dir, basePort, i))
-  return { dir, flags, launcher, timeoutMs, nodes: processes, isTemporary: options.dir === undefined }
+  const network = options.hasNetwork ? await Network.create(processes) : undefined
+  return {
+    dir,
+    flags,
+    launcher,
+    timeoutMs,
+    nodes: processes,
+    network,
+    isTemporary: options.dir === undefined,
+  }
 }
 
 /** Local nodes of Balsa or etcd. Both receive the same requests. */
@@ -55,6 +68,16 @@ export abstract class Cluster implements AsyncDisposable {
 
   get endpoints(): readonly string[] {
     return this.nodes.map(({ address }) => address)
+  }
+
+  get network(): Network {
+    if (this.layout.network === undefined) throw new Error('the cluster was started without `hasNetwork`')
+    return this.layout.network
+  }
+
+  /** The address at which the other nodes reach this one. */
+  protected peerAddressOf(node: NodeProcess): string {
+    return this.layout.network?.peerAddress(node) ?? node.peerAddress
   }
 
   /** Starts a node without waiting for it. */
@@ -119,6 +142,7 @@ export abstract class Cluster implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     for (const { client } of this.nodes) client[Symbol.dispose]()
     await this.stopAll('SIGKILL')
+    await this.layout.network?.[Symbol.asyncDispose]()
     if (this.layout.isTemporary) await rm(this.layout.dir, { recursive: true, force: true })
   }
 }

@@ -46,25 +46,19 @@ class EtcdCluster extends Cluster {
   }
 
   start(node: NodeProcess, state: 'new' | 'existing' = 'new'): void {
-    const [clientUrl, peerUrl] = [`http://${node.address}`, `http://${node.peerAddress}`]
-    const peers = this.nodes.map(({ id, peerAddress }) => `${id}=http://${peerAddress}`).join(',')
+    const [clientUrl, peerUrl] = [`http://${node.address}`, `http://${this.peerAddressOf(node)}`]
+    const peers = this.nodes.map((peer) => `${peer.id}=http://${this.peerAddressOf(peer)}`).join(',')
     const command = [
       ...[this.#program, '--name', node.id, '--data-dir', node.dataDir],
       ...['--listen-client-urls', clientUrl, '--advertise-client-urls', clientUrl],
-      ...['--listen-peer-urls', peerUrl, '--initial-advertise-peer-urls', peerUrl],
+      ...['--listen-peer-urls', `http://${node.peerAddress}`, '--initial-advertise-peer-urls', peerUrl],
       ...['--initial-cluster', peers, '--initial-cluster-state', state, ...TIMING, ...this.layout.flags],
     ]
     node.start(this.layout.launcher(node.id, command))
   }
 
   leader(): Promise<NodeProcess> {
-    return eventually(async () => {
-      for (const node of this.nodes) {
-        const status = await statusOf(node).catch(() => undefined)
-        if (status && status.leader === status.header.memberId) return node
-      }
-      return undefined
-    }, this.layout.timeoutMs)
+    return eventually(() => leaderAmong(this.nodes), this.layout.timeoutMs)
   }
 
   async term(): Promise<number> {
@@ -95,10 +89,21 @@ class EtcdCluster extends Cluster {
     const { ID } = members.find(({ name }) => name === node.id)!
     // etcd rejects changes until its members have been connected for five seconds.
     await eventually(() => client.call(MEMBERSHIP.MemberRemove!, { ID }))
-    await eventually(() => client.call(MEMBERSHIP.MemberAdd!, { peerURLs: [`http://${node.peerAddress}`] }))
+    await eventually(() =>
+      client.call(MEMBERSHIP.MemberAdd!, { peerURLs: [`http://${this.peerAddressOf(node)}`] }),
+    )
     this.start(node, 'existing')
     await node.serving(this.layout.timeoutMs)
   }
+}
+
+/** Returns the node that reports itself as leader through the etcd API, which Balsa serves too. */
+export async function leaderAmong(nodes: readonly NodeProcess[]): Promise<NodeProcess | undefined> {
+  for (const node of nodes) {
+    const status = await statusOf(node).catch(() => undefined)
+    if (status && status.leader === status.header.memberId) return node
+  }
+  return undefined
 }
 
 function statusOf({ client }: NodeProcess): Promise<Status> {
