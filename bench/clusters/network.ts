@@ -85,6 +85,8 @@ export class Network implements AsyncDisposable {
 
   async #route(socket: Socket, to: NodeProcess): Promise<void> {
     socket.on('error', () => {})
+    // Peers redial a dead node many times per second, and finding a caller takes milliseconds.
+    if (!to.isRunning) return void socket.resetAndDestroy()
     const from = await callerOf(socket, this.#nodes)
     if (from === undefined || socket.destroyed) return void socket.destroy()
     const onward = connect({ host: HOST, port: this.#portBetween(from, to), noDelay: true })

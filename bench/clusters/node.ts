@@ -37,6 +37,10 @@ export class NodeProcess {
     return this.#child?.pid ?? 0
   }
 
+  get isRunning(): boolean {
+    return this.#child !== undefined && (this.#child.exitCode ?? this.#child.signalCode) === null
+  }
+
   start([program, ...args]: readonly string[], env: Readonly<Record<string, string>> = {}): void {
     const log = openSync(this.#logFile, 'a')
     const child = spawn(program!, args, {
@@ -72,7 +76,7 @@ export class NodeProcess {
         await attempt()
         return
       } catch (cause) {
-        if ((this.#child!.exitCode ?? this.#child!.signalCode) !== null)
+        if (!this.isRunning)
           throw new Error(`${this.id} exited:\n${readFileSync(this.#logFile, 'utf8').slice(-2000)}`, {
             cause,
           })

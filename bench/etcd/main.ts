@@ -55,7 +55,7 @@ const program = new Command('npm run bench -- etcd')
       'unbatched result in (a); ' +
       '(d) watchers of one key on one node; (e) transactions, locks, ranges, and events on a quiet ' +
       'cluster. --duel instead compares etcd, this checkout, and other builds in one Markdown table. ' +
-      'For failover, see `npm run bench -- availability --etcd`.',
+      'For failover, see `npm run bench -- failover` and `npm run bench -- availability --etcd`.',
   )
   .option('--parts <list>', `parts to run: ${PARTS.join(', ')}`, listOf(oneOf<Part>(PARTS)), [...PARTS])
   .option(

@@ -44,6 +44,9 @@ const program = new Command('npm run bench -- failover')
 const options = program.opts<Options>()
 const cases = SWEEP.filter(({ name }) => name.includes(options.only ?? ''))
 
+// The nodes are killed on exit, which a signal would otherwise skip.
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
+
 if (hasOwnNetwork()) process.exitCode = await measure()
 else {
   const problem = await findProblem()
