@@ -15,6 +15,9 @@ export type PeerChannel = Pick<Channel, 'address' | 'call' | 'close' | 'stream'>
 /** Nothing listens here, so a call to a node without an address fails like a call to a node that is down. */
 const UNREACHABLE_ADDRESS = '127.0.0.1:0'
 
+/** A stopping peer closes its transport first, so its responses are still read for this many milliseconds. */
+const LAST_RESPONSES_MS = 250
+
 /**
  * Channels for calls to other nodes. They use peer addresses, because client addresses may be unreachable from here,
  * for example with published container ports.
@@ -76,9 +79,12 @@ export class PeerChannels {
     return method.responseDeserialize(Buffer.from(response))
   }
 
-  /** Call when the transport loses its connection to a peer. Fails all calls to that peer; the next call reconnects. */
+  /** Call when the transport loses its connection to a peer. Soon fails the calls to that peer; the next one reconnects. */
   lost(id: NodeId): void {
-    this.#channels.get(id)?.close()
+    const channel = this.#channels.get(id)
+    if (channel === undefined) return
+    this.#channels.delete(id)
+    this.#clock.after(LAST_RESPONSES_MS, () => channel.close())
   }
 
   close(): void {

@@ -13,6 +13,10 @@ const LOG_INTERVAL_MS = 60_000
 export interface AcceptedConnection {
   /** The names in the peer's certificate; undefined if it presented none. */
   readonly certified?: readonly string[] | undefined
+  /** True while it has a request that will end by itself, or has been dismissed and may still receive one. */
+  readonly isBusy?: boolean
+  /** Asks the peer to send no more requests, but still accepts those on their way. */
+  dismiss?(): void
   /** Closes the connection once its requests have completed. */
   drain(): void
   /**
@@ -60,6 +64,10 @@ export class OpenConnections {
   constructor(rules: ConnectionRules, deps: OpenConnectionsDeps) {
     this.#rules = rules
     this.#deps = deps
+  }
+
+  get all(): AcceptedConnection[] {
+    return [...this.#admitted, ...this.#pending.keys()]
   }
 
   get count(): number {
@@ -115,12 +123,12 @@ export class OpenConnections {
   /** Closes all connections immediately. */
   destroy(): void {
     this.#logTimer?.cancel()
-    for (const connection of [...this.#admitted, ...this.#pending.keys()]) connection.destroy()
+    for (const connection of this.all) connection.destroy()
   }
 
   /** Closes all connections once their requests have completed. */
   drain(): void {
-    for (const connection of [...this.#admitted, ...this.#pending.keys()]) connection.drain()
+    for (const connection of this.all) connection.drain()
   }
 
   /** Removes a pending connection. Returns false if it was not pending. */

@@ -34,6 +34,14 @@ import { Priority, type Scheduler } from '../scheduler.ts'
 import { socketReader } from './socket-reader.ts'
 import { type ErrorHandler, rethrow } from '../error-handler.ts'
 import { internalStatus } from './grpc-errors.ts'
+import { sleep, systemClock } from '../clock.ts'
+import { Http1Connection } from './http1-connection.ts'
+
+/** A dismissed client's requests are accepted for at most this long, in milliseconds. */
+const DISMISSAL_MS = 250
+
+/** A stopping server polls for open calls, so that a running one need not count them. In milliseconds. */
+const IDLE_POLL_MS = 5
 
 export interface ServerOptions {
   /** Maximum size of a unary request message, in bytes. */
@@ -52,6 +60,8 @@ export interface ServerOptions {
   readonly refusalOf?: (headers: Headers, connection: AcceptedConnection) => CallStatus | undefined
   /** True if calls come from other nodes, which forward them on behalf of their clients. Default: false. */
   readonly forwarded?: boolean
+  /** Returns true for a streaming method that `whenIdle` should not wait for. Default: it waits for none. */
+  readonly isOpenEnded?: (path: string) => boolean
   readonly keepalive?: KeepaliveOptions
   /** Default: no TLS. */
   readonly tls?: TlsAcceptor | undefined
@@ -85,10 +95,15 @@ export class Server {
   readonly #unary = new Map<string, UnaryHandler>()
   readonly #streams = new Map<string, AcceptedHandler>()
   readonly #backlog: NodeBacklog
+  readonly #http1 = new WeakMap<object, Http1Connection>()
+  #isDismissing = false
 
   constructor(options: ServerOptions) {
     this.#options = options
     this.#backlog = options.backlog ?? new NodeBacklog()
+    options.pages?.prependListener('request', ({ socket }, response) =>
+      this.#http1.get(socket)?.requested(response),
+    )
   }
 
   /** Adds a service written for the grpc-js server. */
@@ -125,6 +140,24 @@ export class Server {
     })
   }
 
+  /** Stops accepting connections, and asks the clients to make their next calls elsewhere. Open calls continue. */
+  dismissClients(): void {
+    const { connections } = this.#options
+    this.#isDismissing = true
+    this.#net.close()
+    for (const connection of connections.all) connection.dismiss?.()
+    // Timers run before input, so read the requests that have arrived first.
+    setTimeout(() => setImmediate(() => connections.drain()), DISMISSAL_MS).unref()
+  }
+
+  /** Resolves once no calls but open-ended streams remain, or after `timeoutMs`. */
+  async whenIdle(timeoutMs: number): Promise<void> {
+    const clock = systemClock({ keepAlive: true })
+    const deadline = clock.now() + timeoutMs
+    while (this.#options.connections.all.some(({ isBusy }) => isBusy) && clock.now() < deadline)
+      await sleep(clock, IDLE_POLL_MS)
+  }
+
   /**
    * Stops accepting connections, finishes open requests, and closes. Connections still open after `graceMs` are
    * destroyed.
@@ -150,10 +183,7 @@ export class Server {
 
   #accept(socket: Socket): void {
     const { connections, tls } = this.#options
-    const undetected: AcceptedConnection = {
-      drain: () => socket.destroy(),
-      destroy: () => socket.destroy(),
-    }
+    const undetected = new Http1Connection(socket)
     connections.add(undetected)
     socket.on('error', () => {})
     socket.once('close', () => connections.closed(undetected))
@@ -162,7 +192,7 @@ export class Server {
   }
 
   /** Distinguishes HTTP/2 from HTTP/1.1 by the first bytes. */
-  #detectProtocol(incoming: AcceptedSocket, undetected: AcceptedConnection): void {
+  #detectProtocol(incoming: AcceptedSocket, undetected: Http1Connection): void {
     const { accounts, connections, pages } = this.#options
     const { socket, refusal } = incoming
     let first: Buffer = Buffer.alloc(0)
@@ -175,13 +205,20 @@ export class Server {
       socket.off('data', onData)
       if (isHttp2) {
         connections.closed(undetected)
-        new ClientConnection(incoming, this.#options, this.#backlog, this.#unary, this.#streams).start(first)
+        const client = new ClientConnection(
+          incoming,
+          this.#options,
+          this.#backlog,
+          this.#unary,
+          this.#streams,
+        )
+        client.start(first)
+        if (this.#isDismissing) client.dismiss()
       } else if (pages === undefined) socket.destroy()
       else if (refusal !== undefined) socket.end(`${FORBIDDEN_RESPONSE}${refusal.details}\n`)
       else {
         connections.established(undetected)
-        // Connections with a request in progress are left to finish it.
-        undetected.drain = () => pages.closeIdleConnections()
+        this.#http1.set(socket, undetected)
         socket.pause()
         socket.unshift(first)
         if (accounts !== undefined) socketAccounts.set(socket, accounts.open(socket))
@@ -235,6 +272,7 @@ class ClientConnection implements AcceptedConnection {
   readonly #connection: Connection
   readonly #limits: ConnectionLimits
   #keepalive: Keepalive | undefined
+  #isDismissed = false
 
   constructor(
     incoming: AcceptedSocket,
@@ -266,6 +304,16 @@ class ClientConnection implements AcceptedConnection {
   start(first: Buffer): void {
     // Go through the socket's listener, so that this data waits for its turn like the rest.
     this.#incoming.socket.emit('data', first)
+  }
+
+  get isBusy(): boolean {
+    const { isOpen, streams } = this.#connection
+    return (this.#isDismissed && isOpen) || streams.some(({ isOpenEnded }) => !isOpenEnded)
+  }
+
+  dismiss(): void {
+    this.#isDismissed = true
+    this.#connection.dismiss()
   }
 
   drain(): void {
@@ -425,6 +473,7 @@ class ClientConnection implements AcceptedConnection {
     // A node forwards streams for many clients. One that stops reading must not count against the others.
     const backlog = this.#options.forwarded === true ? new Backlog(this.#nodeBacklog) : this.#backlog
     stream.backlog = backlog
+    stream.isOpenEnded = this.#options.isOpenEnded?.(path) ?? true
     const accepted = new AcceptedStream(stream, {
       path,
       headers,

@@ -13,6 +13,8 @@ export interface Metadata {
 /** The status of a call, with its trailing metadata. */
 export interface CallStatus extends StreamStatus {
   readonly metadata?: Metadata
+  /** Ends a unary call with REFUSED_STREAM, after which gRPC clients repeat it by themselves. That must be harmless. */
+  readonly shouldRepeat?: boolean
 }
 
 /** Maximum size of an encoded status message, in bytes. */

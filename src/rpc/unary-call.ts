@@ -199,7 +199,8 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
   fail(failure: CallStatus): void {
     this.reportIfUnexpected(failure)
     if (!this.#finish(failure.code)) return
-    if (!this.#headersSent) this.#stream.headers(trailersOnly(failure), true)
+    if (failure.shouldRepeat === true) this.#stream.reset(ErrorCode.RefusedStream)
+    else if (!this.#headersSent) this.#stream.headers(trailersOnly(failure), true)
     // Reset the stream, because trailers would queue behind the data that the client is not reading.
     else if (failure.code === status.RESOURCE_EXHAUSTED) this.#stream.reset(ErrorCode.EnhanceYourCalm)
     else if (failure.code === status.DEADLINE_EXCEEDED) this.#stream.reset(ErrorCode.Cancel)

@@ -262,6 +262,7 @@ function etcdApi(
     clusterId: deps.author.clusterId,
     atLeader,
     maxRequestBytes: config.maxEtcdRequestBytes ?? config.maxValueBytes,
+    electionMs: config.electionMs,
     maxTxnOps: config.maxTxnOps,
     async writeSnapshot(minRevision, signal) {
       // A snapshot fails well before writes would be refused.

@@ -81,8 +81,12 @@ export interface AssembledNode extends Apis, ConnectedReplica, RequestPath {
   readonly stopped: Replica['stopped']
   /** @param peerAddress the address at which other nodes reach this one */
   start(peerAddress: string): Promise<void>
-  /** Stops gracefully. A second call skips the waits. */
-  stop(): Promise<void>
+  /**
+   * Stops gracefully. A second call skips the waits.
+   *
+   * @param finishCalls runs after any handover, while the replica still serves
+   */
+  stop(finishCalls?: () => Promise<void>): Promise<void>
   /** Stops without handing anything over. */
   halt(): Promise<void>
 }
@@ -169,8 +173,9 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
       )
     await runHooks('drain')
   }
-  const stopGracefully = async (): Promise<void> => {
+  const stopGracefully = async (finishCalls?: () => Promise<void>): Promise<void> => {
     await replica.prepareStop(drain, () => isUrgent)
+    await finishCalls?.()
     await runHooks('releaseDisk')
     await replica.stop()
     await stopped
@@ -181,10 +186,10 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
       for (const feature of all) await feature.start?.()
       await replica.start(peerAddress)
     },
-    stop() {
+    stop(finishCalls) {
       isUrgent = stopping !== undefined
       endDrain()
-      return (stopping ??= stopGracefully())
+      return (stopping ??= stopGracefully(finishCalls))
     },
     halt: async () => void (await Promise.all([runHooks('releaseDisk'), replica.stop(), stopped])),
   }

@@ -35,6 +35,9 @@ const CLIENT_PING_TIMEOUT_MS = 20_000
 /** Served even above the connection limit. Otherwise a full node would look dead and be restarted. */
 const ALWAYS_SERVED: ReadonlySet<string> = new Set(['/grpc.health.v1.Health/Check', statusMethod.path])
 
+/** Streams that only their clients end. They reopen them at another node, so a stopping node does not wait. */
+const OPEN_ENDED = /\/(?:Exchange|Watch|LeaseKeepAlive|ServerReflectionInfo)$/
+
 /** A port, with its server and its connections. */
 export interface Port {
   readonly server: Server
@@ -92,6 +95,7 @@ export async function openClientPort(
     maxMessageBytes: MAX_MESSAGE_BYTES,
     refusalOf: (headers, connection) =>
       ALWAYS_SERVED.has(headers.get(':path')!) ? undefined : connections.refusalOf(connection),
+    isOpenEnded: (path) => OPEN_ENDED.test(path),
     windowBytes: CLIENT_WINDOW_BYTES,
     keepalive: { everyMs: CLIENT_KEEPALIVE_MS, timeoutMs: CLIENT_PING_TIMEOUT_MS, clock },
     pages,

@@ -134,6 +134,7 @@ export class Watches {
   /** The connections that are due for progress messages. */
   readonly #due = new Set<ConnectionWatchers>()
   #size = 0
+  #isClosed = false
   /**
    * Watchers that need to join a pass, or to leave theirs because they are closed. One connection can add many
    * thousands.
@@ -217,7 +218,7 @@ export class Watches {
     this.#watchersOn(sink.connection).add(watcher)
     this.#size++
     this.#quota.count(sink.connection, request, 1)
-    if (!this.#deps.mayServe() || machine.isUnloaded) this.#end(watcher)
+    if (this.#isClosed || !this.#deps.mayServe() || machine.isUnloaded) this.#end(watcher)
     else if (this.#checkAccess(watcher)) this.#resume(watcher)
     return new WatchHandle(watcher, this.#controls)
   }
@@ -239,8 +240,9 @@ export class Watches {
     else this.applied()
   }
 
-  /** Ends all watches because the node is stopping. Their clients resume on another node. */
+  /** Ends all watches, including later ones, because the node is stopping. Their clients resume on another node. */
   close(): void {
+    this.#isClosed = true
     for (const watcher of this.#all()) this.#end(watcher)
   }
 

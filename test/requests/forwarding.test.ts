@@ -19,6 +19,7 @@ import { testServer } from '../rpc/support.ts'
 import { until } from '../support/until.ts'
 import { TestLog } from './support/applied.ts'
 import { routerOf, unaryHandlers } from './support/router.ts'
+import { ManualClock } from '../support/manual-clock.ts'
 
 /** A message without fields. */
 const EMPTY = { encode: () => Buffer.alloc(0), decode: () => ({}) }
@@ -289,6 +290,21 @@ describe('a request that a follower forwards', () => {
     const busy = 'too many requests are waiting: try again later, or send fewer at a time'
     const reads = ['Get', 'GetMany', 'Range', 'Rights', 'KeepLeaseAlive'].map((name) => `${name}: ${busy}`)
     assert.deepEqual(asked, [...reads, 'Put: forwarded'])
+  })
+
+  it('gets the response that a stopping leader sends after closing its transport', async () => {
+    const peers = new Map<string, string>()
+    const channels = new PeerChannels(
+      { others: peers },
+      (address) => new Channel(address, {}),
+      new ManualClock(),
+    )
+    const takes = ({ request }: PendingWrite): void => {
+      channels.lost('b')
+      request!.fail({ code: 'RESOURCE_EXHAUSTED', message: 'full', notExecuted: true, leader: undefined })
+    }
+    peers.set('b', await listen(takes, new Map()))
+    assert.equal((await put(await listen(refusesFor('b'), peers, channels))).code, 'RESOURCE_EXHAUSTED')
   })
 
   it('is abandoned once the transport loses the leader, and the next one uses a new connection', async () => {

@@ -52,8 +52,12 @@ export function encodeResponse(method: Method, response: object): OutgoingMessag
 
 /** Maps an error to a status. An unexpected error fails only this call, because this layer is stateless. */
 export function statusOf(error: unknown): CallStatus {
-  if (error instanceof EtcdError) return { code: error.code, details: error.message }
-  return internalStatus(error)
+  if (!(error instanceof EtcdError)) return internalStatus(error)
+  return {
+    code: error.code,
+    details: error.message,
+    ...(error === errors.withdrawn && { shouldRepeat: true }),
+  }
 }
 
 /** The server side of a stream, backed by either a gRPC stream or a JSON request. */

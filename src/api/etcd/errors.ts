@@ -62,6 +62,8 @@ export const errors = Object.freeze({
   invalidAuthManagement: error(INVALID_ARGUMENT, 'invalid auth management'),
   noLeader: error(UNAVAILABLE, 'no leader'),
   stopped: error(UNAVAILABLE, 'server stopped'),
+  /** For a call that has been undone, so that its client can repeat it at another node. */
+  withdrawn: error(UNAVAILABLE, 'server stopped'),
   timedOut: error(UNAVAILABLE, 'request timed out'),
   connectionLost: error(UNAVAILABLE, 'request timed out, possibly due to connection lost'),
   corrupt: error(status.DATA_LOSS, 'corrupt cluster'),

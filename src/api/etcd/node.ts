@@ -30,6 +30,7 @@ export interface EtcdNodeDeps {
   readonly conditions: () => readonly NodeCondition[]
   readonly callers: Pick<Callers, 'userOf'>
   readonly clock: Clock
+  readonly electionMs: number
   /** Cluster administration methods, which only the leader handles. */
   readonly atLeader: {
     readonly members: Method<MembersRequest, MembersResponse>
@@ -59,6 +60,8 @@ export class EtcdNode {
   /** The highest revision that this node has reported to a client. The node may not have applied it yet. */
   #reportedRevision = 0
   #requestedCompaction = 0
+  /** Until this time, calls that use the local state wait for the node to catch up. */
+  #startingUntil: number
 
   constructor(deps: EtcdNodeDeps) {
     this.deps = deps
@@ -66,6 +69,7 @@ export class EtcdNode {
     this.replica = deps.replica
     this.clock = deps.clock
     this.budget = deps.budget
+    this.#startingUntil = deps.clock.now() + SERVING_WAIT_MS
     this.#clusterId = int63Of(deps.clusterId)
     this.#memberId = BigInt(memberIdOf(deps.id))
     const writer = new Writer(32)
@@ -133,12 +137,16 @@ export class EtcdNode {
   /**
    * Rejects with EtcdError if this node does not have the cluster's keys and users, or has been removed. Clients
    * retry that error on another node. Waits briefly first, because the nodes of a new cluster have no data until
-   * their first election.
+   * their first election, and a restarted node does not know the latest users and members.
    */
   async whenServing(): Promise<void> {
     for (let waitedMs = 0; this.replica.servingGuard.refusal !== undefined; waitedMs += SERVING_POLL_MS) {
       if (waitedMs >= SERVING_WAIT_MS) throw errors.noLeader
       await sleep(this.clock, SERVING_POLL_MS)
+    }
+    while (this.clock.now() < this.#startingUntil) {
+      if (this.replica.view().notReady === undefined) this.#startingUntil = -Infinity
+      else await sleep(this.clock, SERVING_POLL_MS)
     }
   }
 

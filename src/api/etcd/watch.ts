@@ -7,6 +7,7 @@ import type { WatchOutput } from '../../watch/budget.ts'
 import { statusName } from '../../rpc/status.ts'
 import { Priority, type Scheduler } from '../../scheduler.ts'
 import type { CallGuard, CallGuards } from '../../requests/call-guard.ts'
+import { NO_LEADER_TIMEOUTS } from '../../requests/resender.ts'
 import { errorOf, errors, type EtcdError } from './errors.ts'
 import { type WatchCreateRequest, type WatchRequest, type Method, writeKeyValue } from './messages.ts'
 import type { EtcdNode } from './node.ts'
@@ -33,8 +34,6 @@ const PROGRESS_INTERVAL_MS = 5000
  * milliseconds.
  */
 const CATCH_UP_POLL_MS = 20
-/** A stream that requires a leader is closed once this node has had none for this long, in milliseconds. */
-const NO_LEADER_TIMEOUT_MS = 3000
 const LEADER_CHECK_MS = 500
 
 /** Delivery to a stream's watches pauses while more than this many bytes are unsent. */
@@ -280,11 +279,12 @@ export class WatchStream implements IncomingListener {
    */
   #requireLeader(): void {
     const { node } = this.#deps
-    let leaderSeenAt = node.clock.now()
+    let leaderlessSince: number | undefined
     this.#every(LEADER_CHECK_MS, () => {
       const now = node.clock.now()
-      if (node.replica.status.leader !== undefined) leaderSeenAt = now
-      else if (now - leaderSeenAt >= NO_LEADER_TIMEOUT_MS) this.#fail(errors.noLeader)
+      leaderlessSince = node.replica.status.leader === undefined ? (leaderlessSince ?? now) : undefined
+      if (leaderlessSince !== undefined && now - leaderlessSince >= NO_LEADER_TIMEOUTS * node.deps.electionMs)
+        this.#fail(errors.noLeader)
     })
   }
 

@@ -66,6 +66,8 @@ type Stage = 'greeting' | 'open' | 'draining' | 'closed'
 
 const NO_BYTES = new Uint8Array(0)
 
+const MAX_STREAM_ID = 2 ** 31 - 1
+
 /** Maximum number of reset streams that a connection remembers. */
 const MAX_RESET_STREAMS = 1000
 
@@ -193,6 +195,17 @@ export class Connection implements StreamOwner, FrameHandler {
     this.sendQueue.write(FrameType.Ping, 0, 0, new Uint8Array(8))
   }
 
+  get streams(): Http2Stream[] {
+    return [...this.#streams.values()]
+  }
+
+  /** Like `drain`, but accepts the streams that the peer opens before it learns of this (RFC 9113, section 6.8). */
+  dismiss(): void {
+    if (!this.isOpen) return
+    this.#sendGoAway(ErrorCode.NoError, '', MAX_STREAM_ID)
+    this.sendPing(() => this.drain())
+  }
+
   /**
    * Stops accepting streams, and closes once the open ones finish.
    *
@@ -302,8 +315,7 @@ export class Connection implements StreamOwner, FrameHandler {
 
   /** Resets the paused stream that is buffering the most data. */
   #resetLargestStream(): void {
-    const streams = [...this.#streams.values()]
-    const largest = streams.reduce((a, b) => (b.heldBytes > a.heldBytes ? b : a))
+    const largest = this.streams.reduce((a, b) => (b.heldBytes > a.heldBytes ? b : a))
     this.refuse(largest.id, ErrorCode.EnhanceYourCalm)
   }
 
@@ -449,8 +461,8 @@ export class Connection implements StreamOwner, FrameHandler {
     if (increment > 0) this.sendQueue.write(FrameType.WindowUpdate, 0, 0, uint32(increment))
   }
 
-  #sendGoAway(code: number, reason: string): void {
-    const head = Buffer.concat([uint32(this.#lastRemoteId), uint32(code)])
+  #sendGoAway(code: number, reason: string, lastId = this.#lastRemoteId): void {
+    const head = Buffer.concat([uint32(lastId), uint32(code)])
     this.sendQueue.write(FrameType.GoAway, 0, 0, head, Buffer.from(reason))
   }
 

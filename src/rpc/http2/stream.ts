@@ -70,6 +70,8 @@ export class Http2Stream implements Sender {
   #stage: Stage = 'open'
   isLocallyOpened = false
   isIdle = false
+  /** True if it lasts for as long as the client likes. */
+  isOpenEnded = false
   /** Tracks the queued bytes. Can be replaced until something is sent. */
   backlog: StreamOwner['backlog']
   /** Queued chunks, oldest first. */

@@ -116,6 +116,27 @@ describe("streams of etcd's API", () => {
     assert.ok(!stream.isPaused)
   })
 
+  it('that require a leader end after three election timeouts without one', async (t) => {
+    const clock = new ManualClock()
+    const node = { clock, deps: { electionMs: 5000 }, replica: { status: {} } } as unknown as EtcdNode
+    const parts = {
+      node,
+      guards: guardsOf(),
+      method: methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!,
+      format: etcdEventFormat(node),
+      admission: admissionOf(),
+      scheduler: new Scheduler(clock),
+    }
+    const finish = t.mock.fn()
+    const context = { headers: new Map([['hasleader', 'true']]) }
+    const stream = Object.assign(new StalledStream(), { context, finish }) as unknown as EtcdStream
+    stream.listen(new WatchStream(parts, stream))
+    await clock.advance(14_900)
+    assert.equal(finish.mock.callCount(), 0)
+    await clock.advance(700)
+    assert.equal(finish.mock.callCount(), 1)
+  })
+
   it('close their watches over several turns if many end simultaneously', async () => {
     const clock = new ManualClock()
     let closed = 0

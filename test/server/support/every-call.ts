@@ -41,8 +41,13 @@ const REQUESTS: Readonly<Record<string, object>> = {
   '/etcdserverpb.Auth/UserChangePassword': { name: '' },
 }
 
+/** A request for the gRPC method with this path. */
+export function requestFor(path: string): object {
+  return REQUESTS[path] ?? FIELDS
+}
+
 function grpcCall({ path, requestSerialize }: MethodDefinition<object, object>): Call {
-  const request = requestSerialize(REQUESTS[path] ?? FIELDS)
+  const request = requestSerialize(requestFor(path))
   return ({ channel, token }) =>
     new Promise((closed) => {
       const listener = { message: () => closed(stream.abort()), closed }

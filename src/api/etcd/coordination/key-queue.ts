@@ -127,7 +127,7 @@ export class KeyQueue {
 
   /**
    * Resolves when the waiter reaches the head: to the store revision, or to undefined if its lease ended in the
-   * meantime. If the caller cancels or loses access, rejects and leaves the queue.
+   * meantime. If the caller cancels or loses access, or the node stops, rejects and leaves the queue.
    */
   async wait(waiter: Waiter, caller: BlockingCaller): Promise<number | undefined> {
     const { revision, key, value } = waiter
@@ -147,8 +147,8 @@ export class KeyQueue {
       }
     } catch (error) {
       // Keep a key that existed before this call: it may be a lock that the caller holds.
-      if (value === undefined) await this.#leave(waiter, caller)
-      throw error
+      const isUndone = value !== undefined || (await this.#leave(waiter, caller))
+      throw error === errors.stopped && isUndone ? errors.withdrawn : error
     }
   }
 
@@ -231,15 +231,19 @@ export class KeyQueue {
   /**
    * Deletes the key that a failed call has created. A caller who has lost access cannot, so the node then does it on
    * its own behalf. If that fails too, the key expires with its lease.
+   *
+   * @returns false if a delete may still be applied, and so remove the key of a repeated call
    */
-  async #leave(waiter: Waiter, caller: Caller): Promise<void> {
+  async #leave(waiter: Waiter, caller: Caller): Promise<boolean> {
     const { key } = waiter
-    await this.#node.store
-      .write({ type: 'delete', key }, caller)
-      .catch(() =>
-        this.change(waiter, { type: 'delete', ...rangeOf(key), previous: false }, { isNode: true }),
-      )
-      .catch(() => undefined)
+    try {
+      await this.#node.store.write({ type: 'delete', key }, caller)
+      return true
+    } catch {
+      const deletion: Step = { type: 'delete', ...rangeOf(key), previous: false }
+      await this.change(waiter, deletion, { isNode: true }).catch(() => undefined)
+      return false
+    }
   }
 }
 
