@@ -12,6 +12,9 @@
 //   etcdctl                          a session, compared with real etcd
 //   etcd                             etcd's own API tests
 //   kubernetes                       the Kubernetes custom resource tests
+//   restarts                         rolling restarts and an upgrade under kube-apiserver, compared with real etcd
+//
+// To skip installing and building for restarts, set KUBE_APISERVER to a binary, and PREVIOUS_RELEASE to a built clone.
 //
 // To skip building etcd, set ETCD to a 3.7.4 binary with etcdctl and etcdutl next to it. Two of etcd's member removal
 // tests have short startup timeouts, and fail on a busy machine.
@@ -27,6 +30,7 @@ import { etcdctl } from './etcdctl.ts'
 import { etcdTests } from './etcd-tests.ts'
 import { gateway } from './gateway.ts'
 import { kubernetes } from './kubernetes.ts'
+import { kubernetesRestarts } from './kubernetes-restarts.ts'
 import { patroni } from './patroni.ts'
 import { etcdAlerts, prometheus } from './prometheus.ts'
 import { proxies } from './proxies.ts'
@@ -40,7 +44,7 @@ const SUITES: readonly Suite[] = [
   etcdAlerts,
   minio,
   seaweedfs,
-  ...[etcdctl, etcdTests, kubernetes],
+  ...[etcdctl, etcdTests, kubernetes, kubernetesRestarts],
 ]
 
 const names = SUITES.map(({ name }) => name).join(', ')

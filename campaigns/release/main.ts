@@ -24,7 +24,8 @@ import {
   work,
 } from './machine.ts'
 import { bootObstacle, runUnit, verifyUnit } from './systemd.ts'
-import { PREVIOUS, upgrade } from './upgrade.ts'
+import { PREVIOUS } from './previous.ts'
+import { upgrade } from './upgrade.ts'
 
 /** Later versions need a newer Node.js than 20. */
 const PNPM = 'pnpm@10'

@@ -16,14 +16,12 @@ import {
   DEBIAN_PACKAGE,
   executable,
   installPackage,
-  ROOT,
   run,
   statusWhen,
   work,
 } from './machine.ts'
 import { keepLoggingIn } from './logins.ts'
-
-export const PREVIOUS = { commit: 'c1ab673b', level: 11 }
+import { buildPrevious, PREVIOUS } from './previous.ts'
 
 /**
  * Upgrades with the level held, rolls back, and upgrades for good. No write may fail or be repeated.
@@ -31,7 +29,7 @@ export const PREVIOUS = { commit: 'c1ab673b', level: 11 }
  * @param oldTree a build of the previous release. Default: it is built from Git.
  */
 export async function upgrade(oldTree: string | undefined): Promise<void> {
-  const oldPackage = await packageOf(oldTree ?? (await buildPrevious()))
+  const oldPackage = await packageOf(oldTree ?? (await buildPrevious(work)))
   await using provider = await IdentityProvider.start()
   await using cluster = await Machines.start(oldPackage)
   const { balsa, endpoints, roots } = cluster
@@ -134,15 +132,6 @@ class Machines implements AsyncDisposable {
       BARE,
     )
   }
-}
-
-async function buildPrevious(): Promise<string> {
-  const { commit } = PREVIOUS
-  const tree = join(work, commit)
-  await run(['git', 'archive', `--prefix=${commit}/`, '--output', `${tree}.tar`, commit], process.env, ROOT)
-  await run(['tar', '-xf', `${tree}.tar`])
-  await run(['npm', 'run', 'build'], process.env, tree)
-  return tree
 }
 
 /** This release's package with the program of another build, which is much quicker than building that whole release. */
