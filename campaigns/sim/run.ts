@@ -13,6 +13,7 @@ import type { Breach } from './stage.ts'
 import type { RecordedOp } from './workload/operation.ts'
 import { type Observer, World } from './world.ts'
 import { MAX_TTL_MS } from './workload/lease-holder.ts'
+import { expectSlowLeaderToLeave } from './swarm/leadership.ts'
 
 /** The result of a run. */
 export interface RunResult {
@@ -125,6 +126,7 @@ class Run {
     this.#expectUnusedBudgets()
     this.#expectTokens()
     this.#expectRecovery()
+    if (world.plan.swarm?.features.has('slow-nodes')) expectSlowLeaderToLeave(world)
     this.#expectAgreement()
     this.#expectWatchersCaughtUp()
     this.#expectLinearizable()

@@ -1,4 +1,4 @@
-import { model, tests, type Mutant } from '../mutant.ts'
+import { model, swarm, tests, type Mutant } from '../mutant.ts'
 
 /** Leadership transfer bugs (§3.10). */
 export const TRANSFERS: readonly Mutant[] = [
@@ -66,5 +66,101 @@ export const TRANSFERS: readonly Mutant[] = [
       },
     ],
     caughtBy: tests('raft/transfer'),
+  },
+  {
+    name: 'slow-leader-stays',
+    mistake: 'A leader never hands over to a faster voter',
+    edits: [
+      {
+        file: 'src/replica/lifecycle/leader-priority.ts',
+        find: `faster.includes(peer.id) || `,
+        replace: ``,
+      },
+    ],
+    caughtBy: swarm('slow-nodes'),
+  },
+  {
+    name: 'slow-leader-ignores-own-disk',
+    mistake: 'A leader with a slow disk looks fast, because its followers are a majority',
+    edits: [
+      {
+        file: 'src/replica/speed/comparison.ts',
+        find: `this.#sync(leader)[bound]`,
+        replace: `0`,
+      },
+    ],
+    caughtBy: swarm('slow-nodes'),
+  },
+  {
+    name: 'slow-leader-circles',
+    mistake: 'A leader hands over to voters that are no faster',
+    edits: [
+      {
+        file: 'src/replica/speed/survey.ts',
+        find: `comparison.isClearlyFaster(id, this.#leader)`,
+        replace: `!comparison.isClearlyFaster(this.#leader, id)`,
+      },
+    ],
+    caughtBy: swarm('slow-nodes'),
+  },
+  {
+    name: 'slow-leader-counts-load',
+    mistake: 'A busy event loop counts as a slow link',
+    edits: [
+      {
+        file: 'src/replica/speed/estimates.ts',
+        find: `ms - busyMs[0] - busyMs[1]`,
+        replace: `ms`,
+      },
+    ],
+    caughtBy: tests('replica/speed/estimates'),
+  },
+  {
+    name: 'slow-leader-misses-loss',
+    mistake: 'Round trips are counted instead of weighted, which hides packet loss',
+    edits: [
+      {
+        file: 'src/replica/speed/estimates.ts',
+        find: `ms + pauseMs,`,
+        replace: `pauseMs,`,
+      },
+    ],
+    caughtBy: tests('replica/speed/estimates'),
+  },
+  {
+    name: 'slow-leader-overrules-operator',
+    mistake: 'A new leader does not learn that an operator chose it',
+    edits: [
+      {
+        file: 'src/wire/message.ts',
+        find: `message.isManual === true`,
+        replace: `false`,
+      },
+    ],
+    caughtBy: tests('replica/speed/handover.slow'),
+  },
+  {
+    name: 'slow-leader-picks-slow-successor',
+    mistake: 'A stopping leader hands over to a slow node',
+    edits: [
+      {
+        file: 'src/replica/lifecycle/leadership-transfer.ts',
+        find: `? successors : fast`,
+        replace: `? successors : best`,
+      },
+    ],
+    caughtBy: tests('replica/speed/handover.slow'),
+  },
+  {
+    name: 'slow-leader-gives-up-early',
+    mistake: 'Both round trips of a transfer must fit in one election timeout',
+    edits: [
+      {
+        file: 'src/raft/transfer.ts',
+        find: `= true\n      this.#ticks = 0`,
+        replace: `= true`,
+      },
+    ],
+    caughtBy: tests('replica/speed/handover.slow'),
   },
 ]

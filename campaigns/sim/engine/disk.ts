@@ -21,6 +21,7 @@ export function healthyDisk(syncMs: number, maxSyncMs: number): DiskBehavior {
   return {
     syncMs,
     maxSyncMs,
+    addedSyncMs: 0,
     slowness: 1,
     full: false,
     hangs: false,

@@ -12,6 +12,8 @@ export interface DiskBehavior {
   /** The typical and the maximum duration of a synced write, in milliseconds. */
   syncMs: number
   maxSyncMs: number
+  /** Added to the duration of every synced write, in milliseconds. */
+  addedSyncMs: number
   /** Multiplies the duration of every operation. */
   slowness: number
   /** No space is left. */
@@ -124,7 +126,7 @@ export class Io {
           })
         }
       }
-      let event = events.after(this.#disk.latency(minMs), end)
+      let event = events.after(this.#disk.latency(minMs) + (work.sync ? behavior.addedSyncMs : 0), end)
       inFlight.add(onCrash)
     })
   }

@@ -7,6 +7,7 @@ import type { PlanOptions } from '../plan.ts'
 import { TARGET_FAULTS } from '../recovery/target-faults.ts'
 import type { World } from '../world.ts'
 import type { Feature } from './features.ts'
+import { slowDown } from '../slow-node.ts'
 
 /** A disk has less space than the guard requires. If that outlasts the faults, it is left to the operator. */
 const lowDisk: Fault<World> = {
@@ -52,6 +53,19 @@ const heldUpgrade: Fault<World> = {
   },
 }
 
+const slowNode: Fault<World> = {
+  name: 'slow-node',
+  weight: 1,
+  minNodes: 1,
+  durationMs: 24_000,
+  apply(world, rng) {
+    const aspect = rng.pick(['roundTripMs', 'packetLoss', 'syncMs'] as const)
+    const amount =
+      aspect === 'packetLoss' ? rng.pick([1 / 64, 1 / 16, 3 / 16]) : rng.pick([50, 100, 200, 900])
+    return slowDown(world, world.leaderOrAny(rng), aspect, amount)
+  },
+}
+
 const atTarget = TARGET_FAULTS.map((fault): Fault<World> => ({
   ...fault,
   apply: (world, rng) => fault.apply(world.swarm!.sites!.primary, rng),
@@ -60,6 +74,7 @@ const atTarget = TARGET_FAULTS.map((fault): Fault<World> => ({
 /** The faults that a feature adds, and how many of them a run may have. */
 const BY_FEATURE: readonly (readonly [Feature, readonly Fault<World>[], counts: readonly number[]])[] = [
   ['low-disk', [lowDisk], [1, 2, 3, 5]],
+  ['slow-nodes', [slowNode], [1, 2]],
   ['standby', [atStandby], [0, 2, 5]],
   ['archive', atTarget, [0, 0, 1, 3]],
   ['mixed-releases', [heldUpgrade], [0, 1, 2]],

@@ -20,6 +20,7 @@ export const FEATURES = Object.freeze([
   'counters',
   'semaphores',
   'jobs',
+  'slow-nodes',
 ] as const)
 
 export type Feature = (typeof FEATURES)[number]

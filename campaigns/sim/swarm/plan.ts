@@ -23,7 +23,8 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
   const replicated = options.nodes.filter((size) => size >= 3)
   const selfRepair = has('self-repair') && replicated.length > 0
   if (!selfRepair) features.delete('self-repair')
-  const { troubleMs = 13_000, only } = options
+  // A handover takes about ten seconds, and should happen among the other faults.
+  const { troubleMs = has('slow-nodes') ? 20_000 : 13_000, only } = options
   const base = planOf(seed, {
     ...options,
     selfRepair,

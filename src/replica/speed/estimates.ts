@@ -13,11 +13,15 @@ const MAX_WEIGHT_MS = 200
 const LOW_QUANTILE = 0.7
 const HIGH_QUANTILE = 0.95
 
+/** An event loop that is busy for more than this share of the time may delay every single ping. */
+const SATURATED = 2 / 3
+
 interface RoundTrip {
   readonly at: number
   readonly weight: number
   readonly lowBucket: number
   readonly highBucket: number
+  readonly isSaturated: boolean
 }
 
 /**
@@ -31,12 +35,14 @@ export class RoundTrips {
   #weight = 0
 
   /**
-   * @param busyMs the part of it that the two event loops may have caused
+   * @param busyMs the time for which each of the two event loops was busy meanwhile
    * @param pauseMs the pause between two pings of a survey
    */
-  add(at: number, ms: number, busyMs: number, pauseMs: number): void {
+  add(at: number, ms: number, busyMs: readonly [number, number], pauseMs: number): void {
     const weight = Math.ceil(Math.min(ms + pauseMs, MAX_WEIGHT_MS))
-    const sample = { at, weight, lowBucket: bucketOf(ms - busyMs), highBucket: bucketOf(ms) }
+    const lowBucket = bucketOf(ms - busyMs[0] - busyMs[1])
+    const isSaturated = Math.max(busyMs[0], busyMs[1]) > SATURATED * ms
+    const sample = { at, weight, lowBucket, highBucket: bucketOf(ms), isSaturated }
     this.#samples.push(sample)
     this.#count(sample, weight)
   }
@@ -52,7 +58,25 @@ export class RoundTrips {
     for (let i = samples.length - 1; i >= 0 && latest < low && now - samples[i]!.at <= LATEST_MS; i--)
       latest = Math.max(latest, samples[i]!.lowBucket)
     if (latest < 0) return undefined
-    return { lowMs: msOf(Math.min(low, latest)), highMs: msOf(this.#quantile(this.#high, HIGH_QUANTILE)) }
+    return {
+      lowMs: msOf(this.#raisedToShortest(Math.min(low, latest), now)),
+      highMs: msOf(this.#quantile(this.#high, HIGH_QUANTILE)),
+    }
+  }
+
+  /**
+   * Subtracting all busy time would hide a slow link between moderately loaded nodes. But they respond promptly to
+   * some pings, so the shortest round trip is the link's own.
+   */
+  #raisedToShortest(low: number, now: number): number {
+    const samples = this.#samples
+    let [shortest, count, saturated] = [BUCKETS, 0, 0]
+    for (let i = samples.length - 1; i >= 0 && now - samples[i]!.at <= LATEST_MS; i--, count++) {
+      shortest = Math.min(shortest, samples[i]!.highBucket)
+      if (shortest <= low) return low
+      if (samples[i]!.isSaturated) saturated++
+    }
+    return 2 * saturated < count ? shortest : low
   }
 
   #count({ lowBucket, highBucket }: RoundTrip, weight: number): void {

@@ -122,6 +122,6 @@ export class Pinger extends PingStream {
     const ownBusyMs = (clock.busyMs?.() ?? 0) - sent.busyMs
     // The peer's figure also covers the pause before the ping. A survey errs toward blaming the peer's load.
     const share = pauseMs <= surveyPauseMs ? 1 : ms / Math.max(1, now - last.at)
-    this.roundTrips.add(now, ms, ownBusyMs + share * (busyMs - last.busyMs), surveyPauseMs)
+    this.roundTrips.add(now, ms, [ownBusyMs, share * (busyMs - last.busyMs)], surveyPauseMs)
   }
 }

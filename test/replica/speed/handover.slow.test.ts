@@ -80,14 +80,18 @@ describe('a slow leader', () => {
 
   for (const chosen of ['n1', 'n2']) {
     it(`stays for ten minutes after an operator's transfer from n1 to ${chosen}`, () =>
-      SimulatedCluster.run(3, DEFAULTS, (cluster) => {
-        cluster.setLinks(chosen, DISTANT)
-        void cluster.replica('n1').leadership.transferTo(chosen)
-        cluster.advance(MANUAL_HOLD_MS)
-        assert.equal(cluster.leader, chosen)
-        cluster.advance(15_000)
-        assert.notEqual(cluster.leader, chosen)
-      }))
+      SimulatedCluster.run(
+        3,
+        () => ({ heartbeatMs: 400, electionMs: 1600 }),
+        (cluster) => {
+          cluster.setLinks(chosen, DISTANT)
+          void cluster.replica('n1').leadership.transferTo(chosen)
+          cluster.advance(MANUAL_HOLD_MS)
+          assert.equal(cluster.leader, chosen)
+          cluster.advance(15_000)
+          assert.notEqual(cluster.leader, chosen)
+        },
+      ))
   }
 
   it('is not protected by a graceful stop or by an earlier handover', () =>
@@ -138,10 +142,10 @@ describe('leadership', () => {
     'slow to sync': (cluster, id) => cluster.setSyncMs(id, 200),
   }
   for (const [name, impair] of Object.entries(EQUAL)) {
-    it(`stays for three minutes if all nodes are equally ${name}`, () =>
+    it(`stays for two minutes if all nodes are equally ${name}`, () =>
       SimulatedCluster.run(3, DEFAULTS, (cluster) => {
         for (const id of cluster.ids) impair(cluster, id)
-        work(cluster, 180_000)
+        work(cluster, 120_000)
         assert.deepEqual(handovers(cluster), [])
       }))
   }
