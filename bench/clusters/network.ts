@@ -1,6 +1,5 @@
 import { once } from 'node:events'
-import { readdirSync, readlinkSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
+import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { Relay } from '../../src/tools/chaos/index.ts'
 import type { NodeProcess } from './node.ts'
@@ -38,7 +37,7 @@ export class Network implements AsyncDisposable {
         const ports = new Map([node, other].map(({ id, peerAddress }) => [id, portOf(peerAddress)]))
         network.#relays.set(pairOf(node, other), await Relay.listen({ nodes: ports }))
       }
-      const entrance = createServer({ noDelay: true }, (socket) => void network.#route(socket, node))
+      const entrance = createServer({ noDelay: true }, (socket) => network.#route(socket, node))
       await once(entrance.listen(0, HOST), 'listening')
       network.#entrances.set(node, entrance)
     }
@@ -83,12 +82,12 @@ export class Network implements AsyncDisposable {
     return portOf(from === to ? to.peerAddress : this.#relays.get(pairOf(from, to))!.address(from.id, to.id))
   }
 
-  async #route(socket: Socket, to: NodeProcess): Promise<void> {
+  #route(socket: Socket, to: NodeProcess): void {
     socket.on('error', () => {})
     // Peers redial a dead node many times per second, and finding a caller takes milliseconds.
     if (!to.isRunning) return void socket.resetAndDestroy()
-    const from = await callerOf(socket, this.#nodes)
-    if (from === undefined || socket.destroyed) return void socket.destroy()
+    const from = callerOf(socket, this.#nodes)
+    if (from === undefined) return void socket.destroy()
     const onward = connect({ host: HOST, port: this.#portBetween(from, to), noDelay: true })
     onward.on('error', () => socket.resetAndDestroy())
     socket.on('close', () => onward.destroySoon())
@@ -105,10 +104,11 @@ function portOf(address: string): number {
 }
 
 /** Finds the node that holds the other end of a connection, unless it has closed it; see proc_net(5). */
-async function callerOf(socket: Socket, nodes: readonly NodeProcess[]): Promise<NodeProcess | undefined> {
+function callerOf(socket: Socket, nodes: readonly NodeProcess[]): NodeProcess | undefined {
   const hex = (port = 0): string => port.toString(16).padStart(4, '0')
   const row = new RegExp(`:${hex(socket.remotePort)} \\w+:${hex(socket.localPort)}(?: +\\S+){6} +(\\d+)`, 'i')
-  const inode = row.exec(await readFile('/proc/net/tcp', 'utf8'))?.[1]
+  // An asynchronous read takes a turn of the event loop per page, which under load can outlast the caller's timeout.
+  const inode = row.exec(readFileSync('/proc/net/tcp', 'utf8'))?.[1]
   return nodes.find(({ pid }) =>
     unlessGone(() => readdirSync(`/proc/${pid}/fd`))?.some(
       (fd) => unlessGone(() => readlinkSync(`/proc/${pid}/fd/${fd}`)) === `socket:[${inode}]`,
