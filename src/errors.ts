@@ -80,6 +80,8 @@ export const DIAGNOSES = Object.freeze([
   'OLDER_RELEASE',
   'S3_UNAVAILABLE',
   'PROCESS_PAUSED',
+  'STANDBY_COPYING',
+  'TOKEN_UNDECIDED',
 ] as const)
 
 export type Diagnosis = (typeof DIAGNOSES)[number]

@@ -66,7 +66,7 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
       const body = await readJson(request, maxBytes, account)
       if (VALUE_READS.has(name)) await admit(deps.budget, response)
       // The client decides how long its body takes, and may have lost access in the meantime.
-      const caller = { ...unknown, user: await deps.admission.callers.userOf(unknown) }
+      const caller = Object.assign(unknown, { user: await deps.admission.callers.userOf(unknown) })
       checkLogin(deps, name, caller.user)
       const sentBytes = send(response, 200, await method(body, caller))
       deps.budget.hold(response, sentBytes)
@@ -140,6 +140,9 @@ function callerOf(
     isLocal: isLoopback && isOwnLocalPage(request),
     signal,
     span,
+    get cancelled() {
+      return signal.aborted
+    },
     onCancel: (run) => void (onCanceled = run),
   }
 }

@@ -13,7 +13,11 @@ export function readOnlyRefusal(): ErrorDetail {
 /** Returns a refusal for reads while the keys are a mix of two revisions, and otherwise undefined. */
 export function copyRefusal({ following }: ArchiveAndStandby): ErrorDetail | undefined {
   if (following?.copyingAfter === undefined) return undefined
-  return refusal('UNAVAILABLE', 'this standby is still copying its source: see `balsa follow`')
+  return refusal(
+    'UNAVAILABLE',
+    'this standby is still copying its source: see `balsa follow`',
+    'STANDBY_COPYING',
+  )
 }
 
 /**

@@ -34,7 +34,10 @@ export interface Attempt extends WriteTag {
 }
 
 export interface OutcomeTrackerDeps {
-  readonly replica: Pick<Replica, 'events' | 'leaderHint' | 'peerHas' | 'randomBytes' | 'status'> & {
+  readonly replica: Pick<
+    Replica,
+    'events' | 'isConnectedTo' | 'leaderHint' | 'peerHas' | 'randomBytes' | 'status'
+  > & {
     readonly applied: Pick<Replica['applied'], 'index'>
   }
   readonly channels: Pick<PeerChannels, 'invoke'>
@@ -82,12 +85,19 @@ export class OutcomeTracker {
     })
   }
 
-  /** Starts an attempt at another node. A read is tracked too, so that it does not wait for a leader that hangs. */
-  begin(request: Request, leader: LeaderHint): Attempt {
+  /**
+   * Starts an attempt at another node. A read is tracked too, so that it does not wait for a leader that hangs.
+   *
+   * Returns undefined if a write should wait because the leader is disconnected. Its release is then unknown, so the
+   * write would go without a tag, just when it is most likely to need one.
+   */
+  begin(request: Request, leader: LeaderHint): Attempt | undefined {
+    const { replica } = this.#deps
     const { kind } = request.method
     const isResendable = kind !== 'other' && (request.responder.leaderWaitMs ?? 0) > 0
-    const isTagged =
-      isResendable && kind !== 'read' && this.#deps.replica.peerHas(leader.id, WRITE_TAG_FEATURE)
+    const needsTag = isResendable && kind !== 'read'
+    const isTagged = needsTag && replica.peerHas(leader.id, WRITE_TAG_FEATURE)
+    if (needsTag && !isTagged && !replica.isConnectedTo(leader.id)) return undefined
     const attempt = this.#newAttempt(request, leader.term, isTagged)
     if (isTagged || (isResendable && kind === 'read')) this.#track(attempt)
     return attempt
@@ -158,7 +168,10 @@ export class OutcomeTracker {
     const attempt = own ?? this.#tracked.get(taggedSequence(data, this.#origin))
     // The caller must not have it yet. The leader authenticates callers and renews leases from its own state, so it has
     // to apply the write first, or be replaced.
-    if (attempt !== undefined) attempt.result = result
+    if (attempt !== undefined) {
+      attempt.result = result
+      attempt.isTraceable = true
+    }
     if (term <= this.#oldestTerm) return
     this.#oldestTerm = term
     for (const each of [...this.#tracked.values()]) if (each.term < term) this.#settle(each)
@@ -178,6 +191,7 @@ export class OutcomeTracker {
     if (!isTraceable && request.method.kind !== 'read') return
     if (this.end(attempt) === undefined) return
     call?.abort()
+    if (isTraceable) request.outcomeInLog = result === undefined ? 'lost' : 'applied'
     if (result === undefined) request.fail(notApplied())
     else if ('code' in result) request.fail(result)
     else request.succeed(result)

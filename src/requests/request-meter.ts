@@ -29,6 +29,8 @@ interface Tally {
 
 /** Counts a node's requests by method, and times a sample of them. */
 export class RequestMeter {
+  /** The number of times that a write was sent again, after the log had shown that it was lost. */
+  resentWrites = 0
   readonly #tallies = Object.fromEntries(
     METHODS.map((method) => [method, { count: new Float64Array(1), durations: new DurationHistogram() }]),
   ) as Readonly<Record<MethodName, Tally>>

@@ -70,6 +70,11 @@ export interface Responder<Result> {
   /** That wait ends this many milliseconds before the caller's deadline, so that the refusal reaches it. Default: 0. */
   readonly deadlineMarginMs?: number
   /**
+   * True if a refusal that no election would cure is reported immediately, as when this node does not serve or another
+   * runs an older release. By default the request waits for that too, because etcd's clients expect no such errors.
+   */
+  readonly waitsOnlyForLeader?: boolean
+  /**
    * Set for streams, whose clients track the leader themselves and receive results unchanged. A node's stream also
    * receives the commit index.
    */
@@ -148,6 +153,8 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   leader: LeaderHint | undefined
   /** The error returned by the leader, which has already counted it. */
   leaderError: ErrorDetail | undefined
+  /** Set if the outcome of a write's last attempt came from this node's log, and not from the leader. */
+  outcomeInLog: 'applied' | 'lost' | undefined
   /** When the first and the current attempt started, in milliseconds, or 0 while not needed. */
   startedAt = 0
   attemptedAt = 0

@@ -2,6 +2,9 @@ import type { Clock, Timer } from '../clock.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { Request } from './request.ts'
+import { tooBusy } from '../replica/refusals.ts'
+import { commandSize } from '../wire/command.ts'
+import type { Command } from '../wire/types.ts'
 
 /** The `leaderWaitMs` of the APIs. With the two election timeouts that are added, it equals etcd's request timeout. */
 export const LEADER_WAIT_MS = 5000
@@ -12,8 +15,14 @@ export const NO_LEADER_TIMEOUTS = 3
 /** The delay between attempts while the leader stays the same, in milliseconds. */
 const RETRY_DELAY_MS = 25
 
+/** Requests are refused while this many, or this many bytes, are waiting. */
+export const MAX_HELD_REQUESTS = 16_384
+export const MAX_HELD_BYTES = 64 * 1024 * 1024
+
 export interface ResenderDeps {
-  readonly replica: Pick<Replica, 'events' | 'isStopping' | 'status'>
+  readonly replica: Pick<Replica, 'events' | 'isStopping' | 'status'> & {
+    readonly servingGuard: Pick<Replica['servingGuard'], 'refusal'>
+  }
   readonly clock: Clock
   readonly electionMs: number
 }
@@ -23,11 +32,18 @@ interface ResenderActions {
   giveUp(request: Request, error: ErrorDetail): void
 }
 
+interface HeldRequest {
+  readonly request: Request
+  readonly error: ErrorDetail
+  readonly bytes: number
+}
+
 /** Holds the requests that no leader has executed, and sends them again, in order, for as long as their callers wait. */
 export class Resender {
   readonly #deps: ResenderDeps
   readonly #actions: ResenderActions
-  readonly #waiting: { readonly request: Request; readonly error: ErrorDetail }[] = []
+  readonly #waiting: HeldRequest[] = []
+  #bytes = 0
   /** Infinity while a leader is known. */
   #leaderlessSince: number
   #timer: Timer | undefined
@@ -58,24 +74,40 @@ export class Resender {
 
   /** @param error the outcome of the last attempt, which had no effect */
   add(request: Request, error: ErrorDetail): void {
-    if (!this.mayWait(request)) return this.#actions.giveUp(request, error)
-    this.#waiting.push({ request, error })
+    const isFinal =
+      request.responder.waitsOnlyForLeader === true &&
+      (error.diagnosis !== undefined || this.#deps.replica.servingGuard.refusal !== undefined)
+    if (isFinal || !this.mayWait(request)) return this.#actions.giveUp(request, error)
+    if (this.#waiting.length >= MAX_HELD_REQUESTS || this.#bytes >= MAX_HELD_BYTES)
+      return this.#actions.giveUp(request, tooBusy())
+    this.#hold({ request, error, bytes: sizeOf(request) })
+  }
+
+  #hold(held: HeldRequest): void {
+    this.#waiting.push(held)
+    this.#bytes += held.bytes
     this.#timer ??= this.#deps.clock.after(RETRY_DELAY_MS, this.#resend)
   }
 
   readonly #resend = (): void => {
     this.#timer?.cancel()
     this.#timer = undefined
+    this.#bytes = 0
     const hasLeader = this.#deps.replica.status.leader !== undefined
-    for (const { request, error } of this.#waiting.splice(0)) {
+    for (const held of this.#waiting.splice(0)) {
+      const { error, request } = held
       try {
+        if (!this.mayWait(request)) this.#actions.giveUp(request, error)
         // A stale read needs no leader, only a node that has begun to serve.
-        if ((hasLeader || request.method.kind === 'read') && this.mayWait(request))
-          this.#actions.attempt(request)
-        else this.add(request, error)
+        else if (hasLeader || request.method.kind === 'read') this.#actions.attempt(request)
+        else this.#hold(held)
       } catch (unexpected) {
         request.abort(unexpected)
       }
     }
   }
+}
+
+function sizeOf({ body, method, responder }: Request): number {
+  return responder.call?.request.length ?? (method.kind === 'command' ? commandSize(body as Command) : 0)
 }

@@ -11,7 +11,7 @@ import { LargeRead, type LargeReadDeps } from './large-read.ts'
 import { type Completion, type Method, Request, type Responder, type RequestListener } from './request.ts'
 import type { CallerIdentity } from '../kv/access/identity.ts'
 import { type ErrorHandler, rethrow } from '../error-handler.ts'
-import { tooBusy } from '../replica/refusals.ts'
+import { notApplied, tooBusy } from '../replica/refusals.ts'
 import { TakeoverQueue } from './takeover-queue.ts'
 import { OutcomeTracker, type OutcomeTrackerDeps } from './outcome-tracker.ts'
 import { Resender, type ResenderDeps } from './resender.ts'
@@ -19,7 +19,8 @@ import { Resender, type ResenderDeps } from './resender.ts'
 export interface RouterDeps extends ForwarderDeps, OutcomeTrackerDeps, ResenderDeps {
   readonly replica: ForwarderDeps['replica'] &
     OutcomeTrackerDeps['replica'] &
-    Pick<Replica, 'isStopping' | 'machine' | 'store'>
+    ResenderDeps['replica'] &
+    Pick<Replica, 'machine' | 'store'>
   readonly channels: ForwarderDeps['channels'] & OutcomeTrackerDeps['channels']
   readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
   readonly observer: RequestListener
@@ -118,10 +119,14 @@ export class Router implements Completion {
 
   #route(request: Request, user: CallerIdentity): Promise<void> | void {
     const { observer, replica } = this.#deps
+    // The caller may have given up while the write waited for a password check or a takeover.
+    if (request.attempts > 0 && request.method.kind !== 'read' && request.caller.cancelled === true)
+      return this.#finish(request, notApplied())
     request.user = user
-    request.leader = undefined
-    request.index = 0
     observer.attempted(request)
+    request.leader = undefined
+    request.outcomeInLog = undefined
+    request.index = 0
     request.attempts++
     const { role, transferring } = replica.status
     // A command goes straight to the leader, before it is encoded. During a leadership transfer, it waits here
@@ -134,7 +139,9 @@ export class Router implements Completion {
 
   #forward(request: Request, leader: LeaderHint): void {
     request.leader = leader
-    this.#forwarder.forward(this.#outcomes.begin(request, leader), leader.id)
+    const attempt = this.#outcomes.begin(request, leader)
+    if (attempt === undefined) request.fail(notApplied())
+    else this.#forwarder.forward(attempt, leader.id)
   }
 
   succeeded<Result>(request: Request<unknown, Result>, result: Result): void {

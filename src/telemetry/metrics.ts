@@ -307,6 +307,12 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
       ]),
   },
   {
+    name: 'balsa_resent_writes_total',
+    type: 'counter',
+    help: 'Writes sent again because a leader or its connection lost them',
+    read: ({ meter }) => meter.resentWrites,
+  },
+  {
     name: 'balsa_internal_errors_total',
     type: 'counter',
     help: 'Unexpected errors that the node survived; the log has the details',

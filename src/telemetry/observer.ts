@@ -58,6 +58,7 @@ export class RequestObserver implements RequestListener {
     const { clock, tracer } = this.#deps
     request.attemptedAt = clock.now()
     request.confirmedAt = 0
+    if (request.outcomeInLog === 'lost') this.meter.resentWrites++
     if (request.attempts > 0) return
     request.startedAt = request.attemptedAt
     if (tracer === undefined) return

@@ -41,6 +41,7 @@ class UnaryResponder implements Responder<unknown>, Pacing<unknown> {
   readonly leaderWaitMs: number
   /** A refusal tells the client that nothing was executed, which an expired deadline does not. */
   readonly deadlineMarginMs = 100
+  readonly waitsOnlyForLeader = true
   readonly #applied: Applied
 
   constructor(call: UnaryCall, applied: Applied, leaderWaitMs: number) {

@@ -98,6 +98,7 @@ export function keepAliveHandler(node: EtcdNode, method: Method): (stream: EtcdS
       peerName,
       span,
       needsLeader: needsLeader(stream.context.headers),
+      cancelled: false,
     }
     const renew = async (bytes: Uint8Array): Promise<void> => {
       const request = decodeRequest<LeaseRequest>(method, bytes)
@@ -126,7 +127,8 @@ export function keepAliveHandler(node: EtcdNode, method: Method): (stream: EtcdS
         hasEnded = true
         if (pending === 0) stream.end()
       },
-      closed() {},
+      // A renewal that waits for a leader must not extend the lease of a client that is gone.
+      closed: () => void (caller.cancelled = true),
     })
   }
 }

@@ -48,7 +48,7 @@ const UNDECIDED = ' ?'
 /** @param isUndecided the token could not be checked, so the client should try again */
 export function refusedToken(message: string, isUndecided = false): FailedLogin {
   return isUndecided
-    ? failedLogin(UNDECIDED + message, refusal('UNAVAILABLE', message))
+    ? failedLogin(UNDECIDED + message, refusal('UNAVAILABLE', message, 'TOKEN_UNDECIDED'))
     : failedLogin(REFUSED + message, refusal('UNAUTHENTICATED', message))
 }
 

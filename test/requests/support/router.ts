@@ -29,6 +29,8 @@ export interface NodeDeps extends Partial<Omit<RouterDeps, 'channels' | 'replica
   readonly channels?: Pick<RouterDeps['channels'], 'to'>
   readonly invoke?: RouterDeps['channels']['invoke']
   readonly isStopping?: boolean
+  readonly isConnectedTo?: RouterDeps['replica']['isConnectedTo']
+  readonly servingGuard?: RouterDeps['replica']['servingGuard']
   readonly events?: ReplicaEvents
   readonly observer?: RequestObserver
   readonly id?: string
@@ -61,6 +63,8 @@ export function hostOf(
     store: deps.store as Store,
     isStopping: deps.isStopping ?? false,
     events: deps.events ?? new ReplicaEvents(),
+    isConnectedTo: deps.isConnectedTo ?? (() => true),
+    servingGuard: deps.servingGuard ?? { refusal: undefined },
     randomBytes,
     get machine() {
       return { applied: { term: leader()?.term } } as StateMachine

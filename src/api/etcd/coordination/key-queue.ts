@@ -61,9 +61,10 @@ export class BlockingCaller implements Caller {
   readonly address: string | undefined
   readonly account: Caller['account']
   readonly span: Caller['span']
+  readonly needsLeader: boolean
+  cancelled: boolean
   readonly #guards: CallGuards
   #guard: CallGuard | undefined
-  #isCanceled = false
 
   constructor(caller: Caller, guards: CallGuards) {
     this.peerName = caller.peerName
@@ -71,9 +72,11 @@ export class BlockingCaller implements Caller {
     this.address = caller.address
     this.account = caller.account
     this.span = caller.span
+    this.needsLeader = caller.needsLeader === true
+    this.cancelled = caller.cancelled === true
     this.#guards = guards
     caller.onCancel?.(() => {
-      this.#isCanceled = true
+      this.cancelled = true
       this.#guard?.cancel()
     })
   }
@@ -81,7 +84,7 @@ export class BlockingCaller implements Caller {
   /** Opens the guard for the call's next wait. It also refuses if the caller cancels. */
   guard(needs: RequiredPermissions): CallGuard {
     this.#guard = this.#guards.open(this, 'strict', needs)
-    if (this.#isCanceled) this.#guard.cancel()
+    if (this.cancelled) this.#guard.cancel()
     return this.#guard
   }
 }
@@ -236,8 +239,10 @@ export class KeyQueue {
    */
   async #leave(waiter: Waiter, caller: Caller): Promise<boolean> {
     const { key } = waiter
+    // The delete must wait for a leader even if the call was canceled.
+    const { account, address, authorization, peerName, span } = caller
     try {
-      await this.#node.store.write({ type: 'delete', key }, caller)
+      await this.#node.store.write({ type: 'delete', key }, { account, address, authorization, peerName, span })
       return true
     } catch {
       const deletion: Step = { type: 'delete', ...rangeOf(key), previous: false }
