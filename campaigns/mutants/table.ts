@@ -13,6 +13,7 @@ import { READING } from './table/reading.ts'
 import { READS } from './table/reads.ts'
 import { RECOVERY } from './table/recovery.ts'
 import { REPLICATION } from './table/replication.ts'
+import { RESENDS } from './table/resends.ts'
 import { PERMISSIONS } from './table/permissions.ts'
 import { SELF_REPAIR } from './table/self-repair.ts'
 import { SERVING } from './table/serving.ts'
@@ -37,6 +38,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...FAST_WRITES,
   ...SNAPSHOTS,
   ...SESSIONS,
+  ...RESENDS,
   ...MEMORY,
   ...COMPACTION,
   ...TRANSACTIONS,

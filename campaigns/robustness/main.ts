@@ -94,6 +94,11 @@ async function runCampaign({
   }
   console.log(`In total: ${describe(totals)}`)
   if (dropEvent) return
+  // A single round may have no write in flight when its leaders fail.
+  if (rounds > 1 && !totals['resent writes']) {
+    console.log('failed: robustness: coverage: no history has a resent write')
+    failed++
+  }
 
   console.log('Deadlines: no put may be applied twice')
   report('deadlines', await runDeadlineRound(checker))

@@ -7,6 +7,7 @@ import { run } from '../../test/support/programs.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { FaultyCluster } from '../coordination/cluster.ts'
 import { injectFaults, waitForWrites } from './faults.ts'
+import { countResends } from './resend-counter.ts'
 
 /** The kinds of traffic in checker/main.go. */
 export const TRAFFICS = ['kubernetes', 'leases', 'kubernetes-churn', 'puts', 'deletes'] as const
@@ -111,6 +112,8 @@ async function check(dir: string, { checker, cli, traffic, faults }: RoundOption
     const activity = child.stdin.writableEnded ? 'validating' : cluster.activeFaults.join(', ') || 'no fault'
     console.log(`  ${Math.round((performance.now() - started) / 1000)} s: ${activity}`)
   }, PROGRESS_INTERVAL_MS)
+  const counting = new AbortController()
+  const resends = countResends(cluster.endpoints, counting.signal)
   let recovery = ''
   try {
     await waitForWrites(cluster, 'at the start')
@@ -121,6 +124,7 @@ async function check(dir: string, { checker, cli, traffic, faults }: RoundOption
     child.stdin.end()
     await closed
   } finally {
+    counting.abort()
     clearInterval(progress)
     child.kill('SIGKILL')
     writeFileSync(join(dir, 'checker.log'), log + output)
@@ -128,7 +132,7 @@ async function check(dir: string, { checker, cli, traffic, faults }: RoundOption
   if (child.exitCode !== 0) throw new Error(`the checker failed: ${log.slice(-900)}`)
   const outcome = JSON.parse(output.trimEnd().split('\n').at(-1)!) as Outcome
   if (faults === undefined) return outcome
-  const counts = { faults: cluster.faults, ...outcome.counts }
+  const counts = { faults: cluster.faults, 'resent writes': await resends, ...outcome.counts }
   return { checks: { recovery, ...outcome.checks, coverage: shortfalls(counts).join(', ') }, counts }
 }
 

@@ -15,13 +15,20 @@ import type { Store } from '../../src/replica/store.ts'
 import { loadReplica, type LoadedReplica } from '../../src/replica/loading.ts'
 import type { Replica } from '../../src/replica/replica.ts'
 import { IDENTITY_FILE } from '../../src/storage/identity.ts'
-import { FEATURES, TRANSFER_FEATURE } from '../../src/transport/hello.ts'
+import {
+  FEATURES,
+  FORWARD_FEATURE,
+  LIFECYCLE_FEATURE,
+  READ_INDEX_FEATURE,
+  TRANSFER_FEATURE,
+  WRITE_TAG_FEATURE,
+} from '../../src/transport/hello.ts'
 import { Joiner } from '../../src/server/joiner.ts'
 import type { Request } from '../../src/requests/request.ts'
 import { decodeSessionChange } from '../../src/wire/command.ts'
 import { decodeExpiry } from '../../src/wire/expiry.ts'
 import { configurationIn } from '../../src/wire/configuration.ts'
-import { forwardMethod, exchangeMethod } from '../../src/wire/services.ts'
+import { fenceMethod, forwardMethod, exchangeMethod } from '../../src/wire/services.ts'
 import { clientAddress, peerAddress } from './engine/addresses.ts'
 import type { Events } from './engine/events.ts'
 import { Rng } from './engine/rng.ts'
@@ -58,6 +65,9 @@ const MiB = 1024 * 1024
 
 const OLD_FEATURES = [TRANSFER_FEATURE]
 
+/** Those of 0.3.0, which accepts a stream of writes, but ignores their tags. */
+const UNTAGGED_FEATURES = [TRANSFER_FEATURE, READ_INDEX_FEATURE, FORWARD_FEATURE, LIFECYCLE_FEATURE]
+
 const SLOW_TURN_MS = 8
 
 /** The cluster that a node belongs to, including its checkers. */
@@ -75,6 +85,8 @@ export interface NodeHost {
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void
   /** Called for each request that a node's router has completed successfully. */
   served?(node: SimulatedNode, request: Request): void
+  /** Called before each attempt at a request but the first. */
+  retried?(id: NodeId, request: Request): void
   /** Called for each error that originates at a node. */
   refused?(node: SimulatedNode, error: ErrorDetail): void
   countRequest?(what: string): void
@@ -267,6 +279,13 @@ export class SimulatedNode {
     return this.isOld && !this.#isHeld
   }
 
+  get #features(): readonly string[] {
+    if (!this.#runsOldRelease) return FEATURES
+    const isRecent =
+      this.#supportedLevel > Level.First && this.#world.plan.swarm?.features.has('sessionless-writes')
+    return isRecent ? UNTAGGED_FEATURES : OLD_FEATURES
+  }
+
   /** Crashes the node after this many I/O steps. */
   crashAtIo(steps: number, power: boolean): void {
     this.#ioCrashPower = power
@@ -414,7 +433,9 @@ export class SimulatedNode {
     if (!this.onOlderCopy) this.#world.observer?.started(this.id, replica, loaded)
     const { network } = this.#world
     const [forClients, forPeers] = [clientPortOf(node), peerPortOf(node, loaded)]
-    if (this.#runsOldRelease) forPeers.set(forwardMethod.path, (stream) => this.#refuseForward(stream))
+    if (this.#runsOldRelease) forPeers.set(fenceMethod.path, (stream) => stream.end())
+    if (!this.#features.includes(FORWARD_FEATURE))
+      forPeers.set(forwardMethod.path, (stream) => this.#refuseForward(stream))
     const exchange = forClients.get(exchangeMethod.path)!
     forClients.set(exchangeMethod.path, (client) => {
       const send = client.send.bind(client)
@@ -502,7 +523,7 @@ export class SimulatedNode {
   #instrumentsOf(process: Process): Instruments {
     const { id, requests } = this
     const [world, userOf] = [this.#world, this.#userOf]
-    const features = this.#runsOldRelease ? OLD_FEATURES : FEATURES
+    const features = this.#features
     const served = (request: Request): void => world.served?.(this, request)
     const refused = (error: ErrorDetail): void => void (process.alive && world.refused?.(this, error))
     if (world.plan.swarm?.features.has('rate-limits'))
@@ -519,7 +540,7 @@ export class SimulatedNode {
             if (!this.onOlderCopy) world.invariants?.sent(message)
           },
           received: ({ type }) => {
-            if (this.#runsOldRelease && (type === 'readIndex' || type === 'readIndexReply'))
+            if (!features.includes(READ_INDEX_FEATURE) && (type === 'readIndex' || type === 'readIndexReply'))
               this.#reportUnsupported(type)
           },
         }),
@@ -531,7 +552,10 @@ export class SimulatedNode {
       RequestObserver: class extends RequestObserver {
         override attempted(request: Request): void {
           super.attempted(request)
-          if (process.alive) requests.add(request)
+          if (!features.includes(WRITE_TAG_FEATURE)) Object.assign(request, { tag: undefined })
+          if (!process.alive) return
+          requests.add(request)
+          if (request.attempts > 0) world.retried?.(id, request)
         }
 
         override finished(request: Request, error?: ErrorDetail): void {

@@ -14,6 +14,8 @@ import type { RecordedOp } from './workload/operation.ts'
 import { type Observer, World } from './world.ts'
 import { MAX_TTL_MS } from './workload/lease-holder.ts'
 import { expectSlowLeaderToLeave } from './swarm/leadership.ts'
+import { Rng } from './engine/rng.ts'
+import { failLeader } from './swarm/interrupted-writes.ts'
 
 /** The result of a run. */
 export interface RunResult {
@@ -122,6 +124,7 @@ class Run {
     this.#expectNoLease()
     this.#expectExpiryDespiteElections()
     this.#expectIdleSessionsClosed()
+    this.#expectUnnoticedFailovers()
     this.#expectResponses()
     this.#expectUnusedBudgets()
     this.#expectTokens()
@@ -333,6 +336,26 @@ class Run {
       if (world.events.now > deadline) world.broken('liveness', 'the leader does not close idle sessions')
       this.#until(world.events.now + 4 * RETRY_MS)
     }
+  }
+
+  /** If only the leader fails, the clients of the other nodes see no error. */
+  #expectUnnoticedFailovers(): void {
+    const world = this.#world
+    const { events, nodes, plan } = world
+    const writes = world.swarm?.sessionless
+    if (writes === undefined || plan.nodes < 3) return
+    const rng = Rng.of(plan.seed, 'failovers')
+    for (let round = 0; round < 2; round++) {
+      this.#expectLeader()
+      const leader = world.leaderNode
+      if (leader === undefined || !nodes.every(({ up }) => up)) return
+      failLeader(world, leader, rng)
+      world.countRequest('failovers that no client may notice')
+      this.#until(events.now + 4 * plan.electionMs)
+      if (!this.#within(RECOVERY_MS, () => writes.pending === 0))
+        world.broken('operations end', 'a write without a session got no response')
+    }
+    this.#expectLeader()
   }
 
   /** No router has lost a request. A client's own timeout would hide that. */

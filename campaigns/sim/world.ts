@@ -3,7 +3,7 @@ import type { Message } from '../../src/raft/messages.ts'
 import type { LogEntry, NodeId } from '../../src/raft/types.ts'
 import type { Request } from '../../src/requests/request.ts'
 import { decodePeerFrame } from '../../src/wire/message.ts'
-import { connectMethod } from '../../src/wire/services.ts'
+import { connectMethod, fenceMethod } from '../../src/wire/services.ts'
 import { Rng } from './engine/rng.ts'
 import { Network } from './engine/network.ts'
 import { Invariants } from './invariants.ts'
@@ -187,7 +187,18 @@ export class World extends Stage implements WorldView {
     this.swarm?.guards.refused(node, error)
   }
 
-  served(node: SimulatedNode, { method, leader, caller, responder, confirmedAt }: Request): void {
+  retried(id: NodeId, { caller, leader, method, outcomeInLog }: Request): void {
+    if (method.kind !== 'read' && caller.cancelled === true)
+      this.broken('failover', `${id} resent a ${method.name} request after its caller had given up`)
+    if (outcomeInLog === 'lost')
+      this.countRequest(`writes resent by ${leader ? 'followers' : 'deposed leaders'}`)
+  }
+
+  served(node: SimulatedNode, request: Request): void {
+    const { method, leader, caller, responder, confirmedAt, outcomeInLog } = request
+    if (method.path === fenceMethod.path) this.countRequest('fences')
+    if (outcomeInLog === 'applied')
+      this.countRequest(`results from the log at ${leader ? 'followers' : 'deposed leaders'}`)
     if (method.kind === 'command' && caller.forwarded === true && responder.stream !== 'client')
       this.countRequest(`writes forwarded by ${responder.stream === 'node' ? 'stream' : 'call'}`)
     if (method.kind !== 'read') return

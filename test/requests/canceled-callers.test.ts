@@ -40,7 +40,7 @@ describe('the router sees that a client has given up, so that it stops resending
       })
       const origin = `http://${node.clientAddress}`
       const isEtcd = path.startsWith('v3')
-      const headers = isEtcd ? { 'Grpc-Metadata-hasleader': 'true' } : { origin }
+      const headers: Record<string, string> = isEtcd ? { 'Grpc-Metadata-hasleader': 'true' } : { origin }
       const abort = new AbortController()
       const options = { method: 'POST', headers, body: JSON.stringify(body), signal: abort.signal }
       const responded = fetch(`${origin}/${path}`, options).then(async (response) =>

@@ -4,7 +4,7 @@ import type { LeaderHint } from '../../src/errors.ts'
 import { refusedToken, unauthenticated } from '../../src/kv/access/identity.ts'
 import { copyRefusal } from '../../src/kv/standby.ts'
 import type { ApplyResult } from '../../src/kv/types.ts'
-import { EntryKind } from '../../src/raft/types.ts'
+import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import { ReplicaEvents } from '../../src/replica/events.ts'
 import type { PendingWrite } from '../../src/replica/pending.ts'
 import { leadershipLost, notLeader, tooBusy, upgradeRequired } from '../../src/replica/refusals.ts'
@@ -139,7 +139,7 @@ class Origin {
 
   apply(tag?: WriteTag, result: ApplyResult = DONE, term = this.#term): void {
     const data = tag === undefined ? NO_BYTES : withTag(NO_BYTES, tag)
-    const entry = { kind: EntryKind.Command, index: this.log.index + 1, term, data }
+    const entry = { kind: EntryKind.Command, index: this.log.index + 1, term, data } as LogEntry
     this.log.apply(entry.index)
     for (const listener of this.#events.applied.listeners) listener(entry, result)
   }

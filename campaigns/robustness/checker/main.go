@@ -125,8 +125,8 @@ func (o outcome) judge(logger *zap.Logger, dir string, reports []report.ClientRe
 // drive runs the traffic. It fails unless the cluster then accepts a last write, which reaches a watch on every node.
 func drive(logger *zap.Logger, endpoints []string, load traffic.Traffic, clients *client.ClientSet, audit *auditor) error {
 	ctx := context.Background()
-	// etcd's 200 ms would fail most requests on a busy machine.
-	traffic.RequestTimeout = 500 * time.Millisecond
+	// etcd's 200 ms would fail most requests on a busy machine. A write must also outlast an election to be resent.
+	traffic.RequestTimeout = 2 * time.Second
 	check(traffic.CheckEmptyDatabaseAtStart(ctx, logger, endpoints, clients))
 
 	lastRevision := make(chan int64, 1)

@@ -8,6 +8,7 @@ import { TARGET_FAULTS } from '../recovery/target-faults.ts'
 import type { World } from '../world.ts'
 import type { Feature } from './features.ts'
 import { slowDown } from '../slow-node.ts'
+import { INTERRUPTED_WRITES } from './interrupted-writes.ts'
 
 /** A disk has less space than the guard requires. If that outlasts the faults, it is left to the operator. */
 const lowDisk: Fault<World> = {
@@ -77,6 +78,7 @@ const BY_FEATURE: readonly (readonly [Feature, readonly Fault<World>[], counts: 
   ['slow-nodes', [slowNode], [1, 2]],
   ['standby', [atStandby], [0, 2, 5]],
   ['archive', atTarget, [0, 0, 1, 3]],
+  ['sessionless-writes', INTERRUPTED_WRITES, [3, 6, 10]],
   ['mixed-releases', [heldUpgrade], [0, 1, 2]],
 ]
 

@@ -21,6 +21,7 @@ export const FEATURES = Object.freeze([
   'semaphores',
   'jobs',
   'slow-nodes',
+  'sessionless-writes',
 ] as const)
 
 export type Feature = (typeof FEATURES)[number]

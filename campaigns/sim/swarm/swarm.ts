@@ -14,6 +14,7 @@ import { GuardChecks } from './guards.ts'
 import { SwarmOperator } from './operator.ts'
 import { SimulatedQuotas } from './quotas.ts'
 import { SwarmSites } from './sites.ts'
+import { SessionlessWrites } from './sessionless-writes.ts'
 
 /** The actors and checks that a run's features add to a cluster. */
 export class Swarm {
@@ -27,6 +28,7 @@ export class Swarm {
   readonly bulkWriter: BulkWriter | undefined
   readonly counters: SimulatedCounters | undefined
   readonly jobs: JobBoard | undefined
+  readonly sessionless: SessionlessWrites | undefined
   readonly #expiryBound: ExpiryBound | undefined
 
   constructor(world: WorldView, { features, oldLevel, hasIssuer }: SwarmPlan) {
@@ -47,6 +49,7 @@ export class Swarm {
     this.jobs = hasAny('jobs') ? new JobBoard(world) : undefined
     this.bulkWriter = hasAny('large-deletes', 'low-memory') ? new BulkWriter(world) : undefined
     this.counters = hasAny('counters') ? new SimulatedCounters(world) : undefined
+    this.sessionless = hasAny('sessionless-writes') ? new SessionlessWrites(world) : undefined
     this.#expiryBound = hasAny('leases') ? new ExpiryBound(world) : undefined
   }
 
@@ -68,6 +71,7 @@ export class Swarm {
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine, hash: string): void {
     this.quotas?.applied(entry, result, machine)
     this.access?.applied(entry, result, machine)
+    this.sessionless?.applied(entry, result)
     this.tokens?.model.applied(entry.index, machine)
     this.sites?.primary.applied(entry, result, machine, hash)
   }

@@ -32,15 +32,15 @@ export function forBalsa(op: ClientRequest): Translation {
   switch (op.type) {
     case 'put': {
       const previous = op.withoutPrevious !== true
-      return write({ type: 'put', key: bytes(op.key), value: bytes(op.value), previous })
+      return kvWrite({ type: 'put', key: bytes(op.key), value: bytes(op.value), previous })
     }
     case 'putMany':
-      return write({
+      return kvWrite({
         type: 'putMany',
         puts: op.puts.map(([key, value]) => ({ key: bytes(key), value: bytes(value) })),
       })
     case 'delete':
-      return write({ type: 'delete', key: bytes(op.key), previous: true })
+      return kvWrite({ type: 'delete', key: bytes(op.key), previous: true })
     case 'get': {
       const consistency = op.stale ? 'stale' : op.underLease ? 'lease' : 'linearizable'
       return read({ keys: op.keys.map(bytes), consistency, revision: 0 })
@@ -54,7 +54,7 @@ export function forBalsa(op: ClientRequest): Translation {
   }
 }
 
-function write(operation: Operation): Translation {
+export function kvWrite(operation: Operation): Translation {
   const { path, request, response } = methodOfWrite(operation)
   return {
     path,
@@ -157,6 +157,17 @@ export function forEtcd(op: ClientRequest): Translation {
     }
     default:
       throw new Error(`${op.type} has no equivalent in etcd's API`)
+  }
+}
+
+/** Its response has the node's current revision rather than that of the grant, so it is reported as 0. */
+export function etcdLeaseGrant(id: bigint): Translation {
+  const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Lease').LeaseGrant!
+  return {
+    path: method.path,
+    request: method.requestSerialize({ ID: String(id), TTL: 1 }),
+    parseResponse: () => ({ revision: 0 }),
+    isRefusal: ({ details }) => ETCD_REFUSALS.includes(details),
   }
 }
 

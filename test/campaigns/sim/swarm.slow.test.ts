@@ -27,6 +27,21 @@ describe('the swarm', () => {
     assert.deepEqual(untripped(), [])
   })
 
+  it('recovers writes without a session in every way', async () => {
+    const options = { ...DEFAULT_SWARM, features: ['sessionless-writes' as const], nodes: [3] }
+    const ways = ['followers', 'deposed leaders'].flatMap((role) => [
+      `writes resent by ${role}`,
+      `results from the log at ${role}`,
+    ])
+    const missing = new Set(['fences', ...ways])
+    for (let seed = 1; seed <= 30 && missing.size > 0; seed++) {
+      const { breach, requests } = await scenarioOf(seed, options).run()
+      assert.equal(breach, undefined)
+      for (const way of Object.keys(requests)) missing.delete(way)
+    }
+    assert.deepEqual([...missing], [])
+  })
+
   it('replays a seed exactly', async () => {
     const again = await scenarioOf(1, EVERYTHING).run(() => {})
     assert.equal(again.traceHash, results[0]!.traceHash)
