@@ -4,6 +4,9 @@ import type { Verdict, Hello } from '../wire/hello.ts'
 import type { SnapshotOffer } from '../wire/snapshot-frame.ts'
 import type { MessageListener, MessageStream } from '../rpc/message-stream.ts'
 
+/** The replica runs the ping streams itself. */
+export type { IncomingListener, IncomingStream, MessageStream } from '../rpc/message-stream.ts'
+
 /** The identity of a peer, from its Hello. */
 export interface PeerIdentity {
   readonly id: NodeId

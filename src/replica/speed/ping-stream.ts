@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../../clock.ts'
 import type { NodeId } from '../../raft/types.ts'
-import type { IncomingListener, MessageStream } from '../../rpc/message-stream.ts'
+import type { IncomingListener, MessageStream } from '../../transport/transport.ts'
 import { type Ping, ping, type SpeedReport } from '../../wire/ping.ts'
 import { RoundTrips } from './estimates.ts'
 
