@@ -1,4 +1,4 @@
-import { COUNTEREXAMPLES, type Mutant, simulation, tests } from '../mutant.ts'
+import { COUNTEREXAMPLES, type Mutant, simulation, tests, swarm } from '../mutant.ts'
 
 /** Bugs in follower and learner reads (§6.4), and in forwarded writes. */
 export const READING: readonly Mutant[] = [
@@ -109,7 +109,7 @@ export const READING: readonly Mutant[] = [
         replace: `isNoLeaderError(error, method.kind !== 'other')`,
       },
     ],
-    caughtBy: simulation(3, 50, ['reset', 'crash', 'isolated-leader']),
+    caughtBy: swarm('sessionless-writes', 'no mixed-releases'),
   },
   {
     name: 'forwarded-write-reported-unsent',
@@ -121,6 +121,6 @@ export const READING: readonly Mutant[] = [
         replace: `i > sent ? cause : unprocessed`,
       },
     ],
-    caughtBy: simulation(3, 50, ['reset', 'crash', 'isolated-leader']),
+    caughtBy: swarm('sessionless-writes', 'no mixed-releases'),
   },
 ]
