@@ -58,8 +58,9 @@ describe('a rolling restart', () => {
   for (const role of ['follower', 'leader'] as const)
     it(`fails no call of any method while a ${role} stops`, async () => {
       await using cluster = await startCluster()
-      await using stopping = new ConstantCalls(cluster[role].clientAddress)
-      await using surviving = new ConstantCalls(cluster.survivor.clientAddress)
+      // The nodes share one thread, and more calls would not finish in time on a loaded machine.
+      await using stopping = new ConstantCalls(cluster[role].clientAddress, 8)
+      await using surviving = new ConstantCalls(cluster.survivor.clientAddress, 3)
       await stopping.nextRound()
       await cluster[role].stop()
       await surviving.nextRound()

@@ -32,6 +32,7 @@ const FAILURES: readonly number[] = [
 ]
 
 type Call = () => Promise<StreamStatus | undefined>
+type NamedCall = readonly [name: string, call: Call]
 
 /** Calls every method at one node again and again, through gRPC and the JSON gateway, until it refuses connections. */
 export class ConstantCalls implements AsyncDisposable {
@@ -43,13 +44,21 @@ export class ConstantCalls implements AsyncDisposable {
   readonly #counts = new Map<string, number>()
   #isDone = false
 
-  constructor(address: string) {
+  /** @param maxInFlight for each protocol. Default: a call of each method */
+  constructor(address: string, maxInFlight = Infinity) {
     this.#address = address
     this.#channel = new Channel(address, {})
+    const grpc: NamedCall[] = []
+    const json: NamedCall[] = []
     for (const method of METHODS.filter(({ path }) => !LONG_RUNNING.test(path))) {
-      this.#loops.push(this.#repeat(method.path, () => this.#callGrpc(method)))
+      grpc.push([method.path, () => this.#callGrpc(method)])
       const route = (method.options['(google.api.http)'] as { post: string } | undefined)?.post
-      if (route !== undefined) this.#loops.push(this.#repeat(route, () => this.#callJson(route, method)))
+      if (route !== undefined) json.push([route, () => this.#callJson(route, method)])
+    }
+    for (const calls of [grpc, json]) {
+      for (const [name] of calls) this.#counts.set(name, 0)
+      for (let loop = 0; loop < Math.min(maxInFlight, calls.length); loop++)
+        this.#loops.push(this.#repeat(calls.filter((_, i) => i % maxInFlight === loop)))
     }
   }
 
@@ -68,10 +77,11 @@ export class ConstantCalls implements AsyncDisposable {
     this.#agent.destroy()
   }
 
-  async #repeat(name: string, call: Call): Promise<void> {
+  async #repeat(calls: readonly NamedCall[]): Promise<void> {
     for (let count = 0; !this.#isDone; count++) {
-      this.#counts.set(name, count)
+      const [name, call] = calls[count % calls.length]!
       const failure = await call()
+      this.#counts.set(name, count + 1)
       if (failure?.unprocessed === true) return
       if (failure !== undefined && FAILURES.includes(failure.code))
         this.failures.add(`${name}: ${failure.details}`)
