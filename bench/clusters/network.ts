@@ -37,7 +37,7 @@ export class Network implements AsyncDisposable {
         const ports = new Map([node, other].map(({ id, peerAddress }) => [id, portOf(peerAddress)]))
         network.#relays.set(pairOf(node, other), await Relay.listen({ nodes: ports }))
       }
-      const entrance = createServer({ noDelay: true }, (socket) => network.#route(socket, node))
+      const entrance = createServer({ noDelay: true }, (socket) => network.#accept(socket, node))
       await once(entrance.listen(0, HOST), 'listening')
       network.#entrances.set(node, entrance)
     }
@@ -82,15 +82,23 @@ export class Network implements AsyncDisposable {
     return portOf(from === to ? to.peerAddress : this.#relays.get(pairOf(from, to))!.address(from.id, to.id))
   }
 
-  #route(socket: Socket, to: NodeProcess): void {
+  #accept(socket: Socket, to: NodeProcess): void {
     socket.on('error', () => {})
-    // Peers redial a dead node many times per second, and finding a caller takes milliseconds.
     if (!to.isRunning) return void socket.resetAndDestroy()
-    const from = callerOf(socket, this.#nodes)
+    socket.once('data', (head: Buffer) => this.#route(socket, head, to))
+  }
+
+  #route(socket: Socket, head: Buffer, to: NodeProcess): void {
+    // The network may have closed since the connection was accepted.
+    if (!this.#entrances.get(to)!.listening) return void socket.destroy()
+    // Asking the kernel takes milliseconds, and etcd opens many connections during a fault. Most of those name the caller.
+    const named = /^X-PeerURLs: http:\/\/(\S+)\r/im.exec(head.toString('latin1'))?.[1]
+    const from = this.#nodes.find((node) => this.peerAddress(node) === named) ?? callerOf(socket, this.#nodes)
     if (from === undefined) return void socket.destroy()
     const onward = connect({ host: HOST, port: this.#portBetween(from, to), noDelay: true })
     onward.on('error', () => socket.resetAndDestroy())
     socket.on('close', () => onward.destroySoon())
+    onward.write(head)
     socket.pipe(onward).pipe(socket)
   }
 }
