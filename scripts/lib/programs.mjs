@@ -4,7 +4,7 @@ import { CHECKS, findCheck } from '../checks/table.mjs'
 
 /** @type {Group} */
 export const BENCHMARKS = {
-  all: ['bench/all/main.ts', 'measure every figure of docs/performance.md, and rewrite its tables'],
+  all: ['bench/all/main.ts', 'measure the figures of docs/performance.md, and rewrite its tables'],
   load: ['bench/main.ts', 'throughput and latency through the client library (the default)'],
   etcd: ['bench/etcd/main.ts', 'compare Balsa with etcd, or with another build'],
   large: ['bench/large/main.ts', 'restart, rebuild, back up and load a store of many gigabytes'],
