@@ -21,14 +21,13 @@ import {
   LIFECYCLE_FEATURE,
   READ_INDEX_FEATURE,
   TRANSFER_FEATURE,
-  WRITE_TAG_FEATURE,
 } from '../../src/transport/hello.ts'
 import { Joiner } from '../../src/server/joiner.ts'
 import type { Request } from '../../src/requests/request.ts'
 import { decodeSessionChange } from '../../src/wire/command.ts'
 import { decodeExpiry } from '../../src/wire/expiry.ts'
 import { configurationIn } from '../../src/wire/configuration.ts'
-import { fenceMethod, forwardMethod, exchangeMethod } from '../../src/wire/services.ts'
+import { fenceMethod, forwardMethod, exchangeMethod, taggedPath } from '../../src/wire/services.ts'
 import { clientAddress, peerAddress } from './engine/addresses.ts'
 import type { Events } from './engine/events.ts'
 import { Rng } from './engine/rng.ts'
@@ -65,7 +64,7 @@ const MiB = 1024 * 1024
 
 const OLD_FEATURES = [TRANSFER_FEATURE]
 
-/** Those of 0.3.0, which accepts a stream of writes, but ignores their tags. */
+/** Those of 0.3.0, which accepts a stream of writes, but not with tags. */
 const UNTAGGED_FEATURES = [TRANSFER_FEATURE, READ_INDEX_FEATURE, FORWARD_FEATURE, LIFECYCLE_FEATURE]
 
 const SLOW_TURN_MS = 8
@@ -433,7 +432,9 @@ export class SimulatedNode {
     if (!this.onOlderCopy) this.#world.observer?.started(this.id, replica, loaded)
     const { network } = this.#world
     const [forClients, forPeers] = [clientPortOf(node), peerPortOf(node, loaded)]
-    if (this.#runsOldRelease) forPeers.set(fenceMethod.path, (stream) => stream.end())
+    for (const path of this.#runsOldRelease ? forPeers.keys() : [])
+      if (path === fenceMethod.path || path.endsWith(taggedPath('')))
+        forPeers.set(path, (stream) => stream.end())
     if (!this.#features.includes(FORWARD_FEATURE))
       forPeers.set(forwardMethod.path, (stream) => this.#refuseForward(stream))
     const exchange = forClients.get(exchangeMethod.path)!
@@ -552,7 +553,6 @@ export class SimulatedNode {
       RequestObserver: class extends RequestObserver {
         override attempted(request: Request): void {
           super.attempted(request)
-          if (!features.includes(WRITE_TAG_FEATURE)) Object.assign(request, { tag: undefined })
           if (!process.alive) return
           requests.add(request)
           if (request.attempts > 0) world.retried?.(id, request)

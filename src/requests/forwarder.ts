@@ -12,7 +12,7 @@ import { encodeCommand } from '../wire/command.ts'
 import { type ErrorDetail, errorIn, invalid } from '../wire/error-detail.ts'
 import { type ClientRequest, decodeServerFrame, encodeClientFrame, type ServerFrame } from '../wire/frames.ts'
 import { WireError } from '../wire/protobuf.ts'
-import { forwardMethod } from '../wire/services.ts'
+import { forwardMethod, taggedPath } from '../wire/services.ts'
 import type { Command } from '../wire/types.ts'
 import { type PeerChannels, unreachableError } from './peer-channels.ts'
 import type { Request } from './request.ts'
@@ -83,8 +83,11 @@ export class Forwarder {
       const command = isShared ? encodeCommand(request.body as Command) : undefined
       if (command === undefined || command.length > FRAME_BYTES) return this.#call(attempt, leader)
       let stream = this.#streams.get(leader)
-      if (stream?.isOpen !== true)
-        this.#streams.set(leader, (stream = new WriteStream(this.#deps, this.#outcomes, leader)))
+      if (stream?.isOpen !== true || stream.isTagged !== attempt.isTagged) {
+        if (stream?.isOpen === true) stream.end()
+        stream = new WriteStream(this.#deps, this.#outcomes, leader, attempt.isTagged)
+        this.#streams.set(leader, stream)
+      }
       stream.add(attempt, command)
     } catch (error) {
       this.#outcomes.end(attempt)
@@ -127,7 +130,8 @@ export class Forwarder {
     const timeoutMs = roundUpTimeout((caller.deadline ?? Infinity) - Date.now())
     const headers = caller.isNode === true ? [] : callerHeaders(caller, request.trace)
     if (attempt.isTagged) headers.push(tagHeader(attempt))
-    attempt.call = this.#deps.channels.to(leader).call(method.path, bytes, timeoutMs, listener, headers)
+    const path = attempt.isTagged ? taggedPath(method.path) : method.path
+    attempt.call = this.#deps.channels.to(leader).call(path, bytes, timeoutMs, listener, headers)
     caller.onCancel?.(() => {
       if (attempt.call === undefined || outcomes.end(attempt) === undefined) return
       attempt.call.abort()
@@ -159,6 +163,7 @@ export class Forwarder {
 /** A `Raft.Forward` stream to a leader. The writes from one event loop turn are sent in a single frame. */
 class WriteStream implements MessageListener {
   isOpen = true
+  readonly isTagged: boolean
   readonly #deps: ForwarderDeps
   readonly #outcomes: OutcomeTracker
   readonly #leader: NodeId
@@ -169,11 +174,20 @@ class WriteStream implements MessageListener {
   /** The term of the last tag that was sent. */
   #term = 0
 
-  constructor(deps: ForwarderDeps, outcomes: OutcomeTracker, leader: NodeId) {
+  constructor(deps: ForwarderDeps, outcomes: OutcomeTracker, leader: NodeId, isTagged: boolean) {
+    this.isTagged = isTagged
     this.#deps = deps
     this.#outcomes = outcomes
     this.#leader = leader
-    this.#stream = deps.channels.to(leader).stream(forwardMethod.path, this)
+    this.#stream = deps.channels
+      .to(leader)
+      .stream(isTagged ? taggedPath(forwardMethod.path) : forwardMethod.path, this)
+  }
+
+  /** The leader closes the stream once it has responded to all writes. */
+  end(): void {
+    this.#flush()
+    this.#stream.end()
   }
 
   add(attempt: Attempt, command: Uint8Array): void {
@@ -192,7 +206,7 @@ class WriteStream implements MessageListener {
       authorization,
       address,
       connection: typeof connection === 'number' ? connection : undefined,
-      tag: term === this.#term ? undefined : attempt,
+      tag: this.isTagged && term !== this.#term ? attempt : undefined,
     })
     this.#term = term
     this.#unsentBytes += command.length + (authorization?.length ?? 0)

@@ -39,7 +39,7 @@ import type { RequestObserver } from '../telemetry/observer.ts'
 import type { StreamTransport } from '../transport/stream-transport.ts'
 import type { StatusRequest } from '../wire/cluster.ts'
 import { clusterMethods } from '../wire/proto.ts'
-import { forwardMethod, kvMethods, pingMethod } from '../wire/services.ts'
+import { forwardMethod, kvMethods, pingMethod, taggedPath } from '../wire/services.ts'
 import type { NodeCertificates } from './certificates.ts'
 import type { Feature, FeatureDeps, FeatureStatus } from './features.ts'
 import type { EtcdNodeDeps } from '../api/etcd/node.ts'
@@ -222,6 +222,7 @@ function balsaApis(
     [
       ...shared,
       ...unaryRoutes(router, replica.applied, [localIssuerKeys(deps.externalTokens), fenceAtLeader(replica)]),
+      ...taggedRoutes(shared),
       [REPORT.path, { class: 'probe', handle: reportHandler(() => recorder.report()) }],
       probe(Status, (request) => status.quick(request as StatusRequest)),
     ],
@@ -230,9 +231,16 @@ function balsaApis(
       [pingMethod.path, (stream) => replica.speed.accept(stream)],
       [kvMethods.Exchange.path, exchanges.handleRelayed],
       [forwardMethod.path, exchanges.handleForwarded],
+      [taggedPath(forwardMethod.path), exchanges.handleForwarded],
     ],
   )
   return { forClients, forPeers }
+}
+
+function taggedRoutes(routes: readonly [string, UnaryRoute][]): [string, UnaryRoute][] {
+  return routes
+    .filter(([, route]) => route.class === 'write')
+    .map(([path, route]) => [taggedPath(path), route])
 }
 
 function balsaApi(

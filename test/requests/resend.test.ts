@@ -62,12 +62,14 @@ class Origin {
   readonly #channel: PeerChannel = {
     address: '',
     close() {},
-    call: (_path, _request, _timeoutMs, listener, headers) => {
+    call: (path, _request, _timeoutMs, listener, headers) => {
+      assert.equal(path.endsWith('Tagged'), tagIn(new Map(headers)) !== undefined)
       this.sent.push(tagIn(new Map(headers))!)
       this.#breakers.push(() => listener.failed(BROKEN, undefined))
       return { abort() {} }
     },
-    stream: (_path, listener) => {
+    stream: (path, listener) => {
+      assert.equal(path.endsWith('Tagged'), this.features?.includes(WRITE_TAG_FEATURE))
       this.#breakers.push(() => listener.closed(BROKEN))
       const send = (frame: Uint8Array): void => {
         for (const { id, tag } of decodeClientFrame(frame).requests)
