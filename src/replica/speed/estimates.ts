@@ -120,9 +120,15 @@ export class SyncTimes {
   readonly #periods: Estimate[] = []
   #writtenAt = -Infinity
 
-  /** Records a period in which `count` writes ended, and the event loop was busy for `busyMs`. */
-  add(at: number, count: number, totalMs: number, busyMs: number): void {
-    this.#periods.push({ lowMs: Math.max(0, totalMs - busyMs) / count, highMs: totalMs / count })
+  /**
+   * Records a period in which `count` writes ended, and the event loop was busy for `busyMs`. Subtracting all of that
+   * would hide the slow disk of a busy node. But a finished write waits no longer for the event loop than a ping does.
+   *
+   * @param pingMs the high estimate of this node's best link, if it has one
+   */
+  add(at: number, count: number, totalMs: number, busyMs: number, pingMs = Infinity): void {
+    const waitedMs = Math.min(busyMs, count * pingMs)
+    this.#periods.push({ lowMs: Math.max(0, totalMs - waitedMs) / count, highMs: totalMs / count })
     if (this.#periods.length > KEPT_PERIODS) this.#periods.shift()
     this.#writtenAt = at
   }

@@ -196,8 +196,15 @@ export class SpeedMonitor implements PingOwner {
     const writes = durations.counts.reduce((sum, count) => sum + count, 0)
     const busyMs = this.clock.busyMs?.() ?? 0
     this.#recentWrites = writes - before.writes
+    const pingMs = Math.min(...Array.from(this.roundTrips.values(), ({ highMs }) => highMs))
     if (this.#recentWrites > 0)
-      this.#syncTimes.add(now, this.#recentWrites, durations.sumMs - before.writeMs, busyMs - before.busyMs)
+      this.#syncTimes.add(
+        now,
+        this.#recentWrites,
+        durations.sumMs - before.writeMs,
+        busyMs - before.busyMs,
+        pingMs,
+      )
     // The write in progress counts in the next period, and so must the work that may have delayed it.
     const carriedMs = Math.min(runningMs, busyMs - before.busyMs)
     this.#totals = { writes, writeMs: durations.sumMs, busyMs: busyMs - carriedMs }

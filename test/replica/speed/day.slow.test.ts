@@ -47,7 +47,8 @@ function firstHandover({ roundTripMs = () => 1, syncMs = () => 1, busyMs = () =>
       }
       // One write per period is the noisiest case.
       const busy = busyMs(rng, isLeader)
-      syncs.add(now, 1, syncMs(rng, isLeader) + busy, busy)
+      const pingMs = Math.min(...estimates.map(({ highMs }) => highMs))
+      syncs.add(now, 1, syncMs(rng, isLeader) + busy, busy, pingMs)
       reports.set(id, { sync: syncs.estimate(now, 0), links: estimates, isSurveying: false })
     }
     survey.update(now, new Comparison(IDS, reports), IDS.slice(1))

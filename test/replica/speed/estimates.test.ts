@@ -67,6 +67,12 @@ describe('the estimate of a disk', () => {
     assert.deepEqual(synced(6).estimate(60_000, 0), { lowMs: 0, highMs: 100 })
   })
 
+  it('is slow on a busy node whose pings are prompt', () => {
+    const times = new SyncTimes()
+    for (let i = 0; i < 6; i++) times.add(0, 5, 500, 500, 10)
+    assert.deepEqual(times.estimate(0, 0), { lowMs: 90, highMs: 100 })
+  })
+
   it('includes a write that hangs', () => {
     assert.equal(synced(6).estimate(0, 4000).highMs, 4000)
   })
