@@ -74,7 +74,7 @@ function inputRules(step: Step): Rule[] {
       return [
         rule(
           '§3.5',
-          'There is nothing left to append, so heartbeats notify the followers of newly committed entries.',
+          'There is nothing left to append, so heartbeats notify the followers of newly committed entries. A follower that has not acknowledged them yet gets an empty append instead.',
         ),
       ]
     case 'committed':
@@ -92,6 +92,7 @@ function inputRules(step: Step): Rule[] {
         ),
       ]
     case 'readIndex':
+    case 'pipelineReads':
       return readRules(step)
     case 'persisted':
       return persistedRules(step)

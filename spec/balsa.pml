@@ -4,7 +4,8 @@
  * Each step has a guard, `may_step`, and an effect, `step`. There are no messages: a step reads what its sender had at
  * some earlier time, so any message may be lost, late or duplicated. All state is on disk, so a crash is no step.
  *
- * NODES, TERMS, SLOTS (entries per term) and WRITES are the bounds. `Nodes` and `Writes` are sets, as bits.
+ * NODES, TERMS, SLOTS (entries per term), WRITES and READS (in flight) are the bounds.
+ * `Nodes` and `Writes` are sets, as bits.
  */
 
 #define kept(rule)   (WEAKENED != rule)
@@ -61,10 +62,15 @@ STATE Write request[WRITES];
 STATE EntryId committed;
 STATE Writes begun, complete;
 
-/* One read at a time, at the leader or at a follower. */
-STATE byte readTerm;
-STATE Writes mustSee;
-STATE Nodes confirmed;
+/* A leader's round of reads, or a follower's request for a read index. */
+typedef Read {
+  byte readTerm;
+  Writes mustSee;
+  Nodes confirmed
+}
+
+STATE Read pending[READS];  /* oldest first */
+STATE byte inFlight;
 
 hidden byte size[NODE_SETS];
 hidden int i, j, count, id, parent, fresh, recovered;
@@ -295,19 +301,36 @@ inline drop(n, w, e) { node[n].held = node[n].held & ~only(w); node[n].heldIn = 
 
 /* ---- read indexes ---- */
 
-#define may_read(t) (readTerm == 0 && term[t].tip != 0)
-inline read(t) { readTerm = t; mustSee = complete }
+#define may_read(t) (inFlight < READS && term[t].tip != 0)
+inline read(t) { pending[inFlight].readTerm = t; pending[inFlight].mustSee = complete; inFlight++ }
+
+/* Reads are pipelined: whatever confirms or answers read `r` also serves the earlier ones of its term. */
+#define serves(r, other) (pending[other].readTerm == pending[r].readTerm && (other <= r || !kept(READ_IN_ORDER)))
+#define termOfRead(r)    term[pending[r].readTerm]
 
 /* A reply to a heartbeat, a follower's own request, or the leader itself. */
-#define may_confirm(n) (readTerm != 0 && node[n].inTerm <= readTerm)
-inline confirm(n) { confirmed = confirmed | only(n) }
+#define may_confirm(n, r) (r < inFlight && node[n].inTerm <= pending[r].readTerm)
+inline confirm(n, r) {
+  for (i : 0 .. r) {
+    if :: serves(r, i) -> pending[i].confirmed = pending[i].confirmed | only(n) :: else -> skip fi
+  }
+  skip
+}
 
-/* The reader then waits until it has applied `e`. */
-#define may_answer(e) (readTerm != 0 && leads(readTerm) && precedes(e, term[readTerm].tip) && \
-  (isQuorum(confirmed, term[readTerm].tip) || !kept(READ_CONFIRMED)) && \
-  (isReady(readTerm) || !kept(READ_AFTER_RECOVERY)) && \
-  e >= term[readTerm].commitAt && (e >= term[readTerm].promised || !kept(READ_COVERS_HELD)))
-inline answer(e) {
-  require("violated: no stale read\n", covers(writes[e], mustSee));
-  readTerm = 0; mustSee = 0; confirmed = 0
+/* The reader then waits until it has applied `e`. Earlier reads stay, since they may be those of another node. */
+#define may_answer(r, e) (r < inFlight && leads(pending[r].readTerm) && precedes(e, termOfRead(r).tip) && \
+  (isQuorum(pending[r].confirmed, termOfRead(r).tip) || !kept(READ_CONFIRMED)) && \
+  (isReady(pending[r].readTerm) || !kept(READ_AFTER_RECOVERY)) && \
+  e >= termOfRead(r).commitAt && (e >= termOfRead(r).promised || !kept(READ_COVERS_HELD)))
+inline answer(r, e) {
+  inFlight--;
+  for (i : 0 .. inFlight) {
+    require("violated: no stale read\n", !serves(r, i) || covers(writes[e], pending[i].mustSee))
+  }
+  for (i : r + 1 .. inFlight) {
+    pending[i - 1].readTerm = pending[i].readTerm;
+    pending[i - 1].mustSee = pending[i].mustSee;
+    pending[i - 1].confirmed = pending[i].confirmed
+  }
+  pending[inFlight].readTerm = 0; pending[inFlight].mustSee = 0; pending[inFlight].confirmed = 0
 }

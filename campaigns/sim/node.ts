@@ -517,6 +517,10 @@ export class SimulatedNode {
       if (!process.alive || this.onOlderCopy) return
       invariants?.stepped(id, inputs, output, replica.core.view())
       trace.stepped(id, inputs, output)
+      if (inputs.some(({ type }) => type === 'pipelineReads'))
+        this.#world.countRequest?.(`read rounds pipelined by ${replica.status.role}s`)
+      if (output.messages.some((message) => message.type === 'append' && message.isNews))
+        this.#world.countRequest?.('commits announced by append')
     })
     return node
   }

@@ -3,13 +3,14 @@ import type { Instance } from './search.ts'
 const THREE: Instance = { nodes: 3, terms: 2, slots: 2, writes: 1 }
 const FOUR: Instance = { ...THREE, nodes: 4 }
 const READS: Instance = { ...THREE, with: ['read'] }
+const TWO_READS: Instance = { ...READS, reads: 2 }
 
 /** Searched exhaustively. */
 export const SMALL: Readonly<Record<string, Instance>> = {
   'two writes': { ...THREE, slots: 3, writes: 2 },
   'three terms': { ...THREE, terms: 3, with: ['keep', 'install'] },
   sessions: { ...THREE, slots: 3, with: ['endSession', 'keep', 'install'] },
-  reads: READS,
+  reads: TWO_READS,
   'four voters': FOUR,
   'five voters': { ...THREE, nodes: 5 },
   'remove a voter': { ...THREE, slots: 3, changes: ['01'] },
@@ -69,5 +70,6 @@ export const VARIANTS: Readonly<Record<string, Instance>> = {
   READ_AFTER_RECOVERY: READS,
   READ_COVERS_HELD: READS,
   READ_CONFIRMED: READS,
+  READ_IN_ORDER: TWO_READS,
   NEW_DISK_IS_NEW_NODE: THREE,
 }

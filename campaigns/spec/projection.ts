@@ -4,7 +4,7 @@ import { type Bounds, STEPS } from './spin.ts'
 import { lineOf } from './trace-checker.ts'
 
 /** What a trace may use. A key's later writes are left out. */
-export const TRACE_BOUNDS: Bounds = { nodes: 16, terms: 127, slots: 2048, writes: 30 }
+export const TRACE_BOUNDS: Required<Bounds> = { nodes: 16, terms: 127, slots: 2048, writes: 30, reads: 255 }
 
 /** A recording as the specification sees it for one key, with everything numbered. */
 export class Projection {
@@ -14,6 +14,8 @@ export class Projection {
   readonly #writes: readonly Write[]
   readonly #lastRounds: ReadonlyMap<Write, number>
   readonly #disks: Pick<Disk, 'id' | 'incarnation'>[] = []
+  /** The reads in flight at the current line, oldest first. */
+  readonly #reads: Step[] = []
 
   constructor(recorder: Recorder, key: string) {
     this.#recorder = recorder
@@ -33,16 +35,19 @@ export class Projection {
   }
 
   #lineOf(step: Step): string | undefined {
-    const { n, c, t, e, writes, configuration } = step
+    const { n, c, t, e, writes, configuration, read } = step
     const ids = writes?.map((write) => this.#writes.indexOf(write)).filter((id) => id >= 0) ?? []
     const set = ids.reduce((all, id) => all | (1 << id), 0)
     const values: Record<string, number | undefined> = {
       ...{ n: n && this.#numberOf(n), c: c && this.#numberOf(c), w: ids[0], e: e && this.#entryOf(e) },
       t: t && within(this.#terms.indexOf(t), 'terms'),
+      r: read && this.#reads.indexOf(read),
       next: configuration && this.#setOf(configuration, 'voters'),
       old: configuration && this.#setOf(configuration, 'outgoing'),
     }
     let { name } = step
+    if (name === 'read') within(this.#reads.push(step), 'reads')
+    if (name === 'answer') this.#reads.splice(values.r!, 1)
     if (name === 'expectLog') return lineOf(name, values.n!, values.e!)
     if (name === 'expectRecovered') return lineOf(name, set)
     if (name === 'expectComplete')

@@ -40,6 +40,8 @@ export interface Step {
   readonly writes?: readonly Write[]
   readonly configuration?: Configuration
   readonly holding?: Holding
+  /** The step that began the read that this one confirms or answers. */
+  readonly read?: Step
   /** True while it had no effect: a crash undid it, or it belongs to an election or a read that did not finish. */
   isVoid?: boolean
 }
@@ -52,7 +54,8 @@ interface NodeState extends Disk {
   readonly changes: { readonly step: Step; readonly term: number; readonly last: Position }[]
   readonly held: Map<Write, Step>
   candidacy?: { readonly step: Step; readonly votes: Map<NodeId, Step> }
-  read?: { readonly context: number; readonly at: number; readonly steps: Step[] } | undefined
+  /** The steps of its unanswered read index requests, by context. */
+  readonly reads: Map<number, [read: Step, ...confirmations: Step[]]>
 }
 
 /** A leader's log: the entries of its term, after those up to `parent`. */
@@ -78,7 +81,6 @@ export class Recorder implements Observer {
   /** The latest vote for each term, voter, candidate and set of held writes. */
   readonly #votes = new Map<string, Step>()
   #committed = START
-  #lastAnswerAt = -1
 
   started(id: NodeId, replica: Replica, { directory, initial, recovered }: LoadedReplica): void {
     const { incarnation, joined } = directory.identity
@@ -92,6 +94,7 @@ export class Recorder implements Observer {
         applied: START,
         changes: [],
         held: new Map(),
+        reads: new Map(),
       }
       this.disks.push(node)
     }
@@ -131,7 +134,7 @@ export class Recorder implements Observer {
       change.step.isVoid = true
     }
     node.last = last
-    node.read = undefined
+    node.reads.clear()
     this.#add({ name: 'expectLog', n: node, e: last })
     // A write that is gone was either dropped, which needs a committed entry, or never written.
     const held = this.#heldBy(replica)
@@ -183,28 +186,25 @@ export class Recorder implements Observer {
     if (message.type === 'appendReply' && message.success) this.#store(node, term, message.matchIndex)
     else if (message.type === 'voteReply' && message.granted)
       this.#votes.set(voteKey(message), this.#add({ name: 'vote', n: node, isVoid: true }))
-    else if (message.type === 'readIndex') {
-      const steps = [this.#add({ name: 'read', t: term, isVoid: true })]
-      node.read = { context: message.context, at: this.steps.length, steps }
-    }
+    else if (message.type === 'readIndex')
+      node.reads.set(message.context, [this.#add({ name: 'read', t: term, isVoid: true })])
     if (
       message.type !== 'readIndex' &&
       message.type !== 'heartbeatReply' &&
       message.type !== 'readIndexReply'
     )
       return
-    for (const { read } of this.disks)
-      if (read?.steps[0]!.t === term && !read.steps.some(({ n }) => n === node))
-        read.steps.push(this.#add({ name: 'confirm', n: node, isVoid: true }))
+    for (const steps of this.disks.flatMap(({ reads }) => [...reads.values()]))
+      if (steps[0].t === term && !steps.some(({ n }) => n === node))
+        steps.push(this.#add({ name: 'confirm', n: node, read: steps[0], isVoid: true }))
     if (message.type !== 'readIndexReply') return
-    const reader = this.disks.find(({ id, read }) => id === message.to && read?.context === message.context)
-    // The specification has one read at a time.
-    if (reader === undefined || reader.read!.at <= this.#lastAnswerAt) return
-    for (const step of reader.read!.steps) step.isVoid = false
-    reader.read = undefined
+    const reader = this.disks.find(({ id, reads }) => id === message.to && reads.has(message.context))
+    if (reader === undefined) return
+    const steps = reader.reads.get(message.context)!
+    for (const step of steps) step.isVoid = false
+    reader.reads.delete(message.context)
     this.#commit(term, message.leaderCommit)
-    this.#add({ name: 'answer', e: this.#positionIn(term, message.index) })
-    this.#lastAnswerAt = this.steps.length
+    this.#add({ name: 'answer', read: steps[0], e: this.#positionIn(term, message.index) })
   }
 
   #win(node: NodeState, entry: LogEntry, { voters, outgoing }: Configuration): void {

@@ -97,12 +97,13 @@ function range(from: number, to: number): number[] {
 
 /** A process that takes any allowed step. Spin has no quantifiers, so each choice of arguments is a branch. */
 function mainOf(instance: Instance): string {
-  const { nodes, terms, slots, writes, changes = [] } = instance
+  const { nodes, terms, slots, writes, reads = 1, changes = [] } = instance
   const initial = foundersOf(instance)
   const sets = changes.map((text) => [...text].reduce((set, node) => set | (1 << Number(node)), 0))
   const domains: Record<string, readonly number[]> = {
     ...{ n: range(0, nodes), c: range(0, nodes), t: range(1, terms + 1), w: range(0, writes) },
     ...{ e: range(slots, (terms + 1) * slots), next: sets, old: [0, initial, ...sets] },
+    r: range(0, reads),
   }
   const optional = ['read', 'keep', 'install', 'endSession', 'appendOther']
   const names = [...STEPS.keys()]
@@ -153,7 +154,7 @@ ${branches.join('\n')}
 
 /** Keeps a step within the bounds, and leaves out choices that change nothing, or only rename nodes or writes. */
 function limitsOf(name: string, args: readonly number[], instance: Instance): string[] {
-  const { n, t, e, w, next, old } = Object.fromEntries(STEPS.get(name)!.map((each, i) => [each, args[i]!]))
+  const { n, t, e, w, r, next, old } = Object.fromEntries(STEPS.get(name)!.map((each, i) => [each, args[i]!]))
   const tip = `term[${t}].tip`
   const leader = `term[termOf(${e})].leader`
   const isAlone = `term[${t}].tip == 0 && ${range(0, instance.nodes)
@@ -173,7 +174,7 @@ function limitsOf(name: string, args: readonly number[], instance: Instance): st
       `!has(complete, ${w})`,
       `(!has(request[${w}].holders, ${leader}) || request[${w}].tallyTerm != termOf(${e}))`,
     ],
-    confirm: [`!has(confirmed, ${n})`],
+    confirm: [`!has(pending[${r}].confirmed, ${n})`],
   }
   return [...(w ? [`has(begun, ${w - 1})`] : []), ...(limits[name] ?? [])]
 }

@@ -22,6 +22,8 @@ export interface Bounds {
   /** Entries per term, including its first. */
   readonly slots: number
   readonly writes: number
+  /** Reads in flight. Default: 1. */
+  readonly reads?: number
 }
 
 interface Program extends Bounds {
@@ -49,6 +51,7 @@ export class Verifier implements Disposable {
       ...{ NODES: nodes, TERMS: terms, SLOTS: slots, WRITES: writes, STATE: isSingleRun ? 'hidden' : '' },
       ...{ Nodes: type(2 ** nodes - 1), Writes: type(2 ** writes - 1), EntryId: type((terms + 1) * slots) },
       ...Object.fromEntries(RULES.map((rule, i) => [rule, i + 1])),
+      READS: program.reads ?? 1,
       ENTRIES: (terms + 1) * slots,
       NODE_SETS: 2 ** nodes,
       WEAKENED: weakened ?? 0,

@@ -23,7 +23,7 @@ export function describeStep(line: string, { slots }: Bounds): string {
   const shown = (STEPS.get(name) ?? EXPECTATIONS[name]![0]).map((parameter, i) => {
     const value = args[i]!
     if (parameter === 'e') return `entry ${Math.floor(value / slots)}.${value % slots}`
-    if (parameter.length === 1) return `${{ t: 'term ', w: 'w' }[parameter] ?? 'n'}${value}`
+    if (parameter.length === 1) return `${{ t: 'term ', w: 'w', r: 'read ' }[parameter] ?? 'n'}${value}`
     return `{${[...value.toString(2)]
       .reverse()
       .flatMap((bit, at) => (bit === '1' ? at : []))

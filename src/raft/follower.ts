@@ -206,7 +206,7 @@ export class Follower implements RoleBehavior {
     const matchIndex = prevLogIndex + entries.length
     if (matchIndex > this.#matchIndex) this.#matchIndex = matchIndex
     this.learnCommit(message.leaderCommit)
-    this.#acknowledge(from, matchIndex)
+    if (!message.isNews) this.#acknowledge(from, matchIndex)
   }
 
   /**

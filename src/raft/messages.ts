@@ -34,6 +34,8 @@ export interface AppendEntries extends Envelope {
   readonly prevChecksum: number
   readonly entries: readonly LogEntry[]
   readonly leaderCommit: LogIndex
+  /** The append only carries a new commit index, and needs no reply unless it is rejected. */
+  readonly isNews?: true
 }
 
 export interface AppendEntriesReply extends Envelope {

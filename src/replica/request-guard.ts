@@ -8,7 +8,7 @@ import type { Peers } from './peers/peers.ts'
 import type { ServingGuard } from './peers/serving-guard.ts'
 import type { SpaceGuard } from './health/disk-space.ts'
 import type { CurrentState } from './state/current-state.ts'
-import { READ_INDEX_FEATURE } from '../transport/hello.ts'
+import { READ_INDEX_FEATURE, READ_PIPELINE_FEATURE } from '../transport/hello.ts'
 import { type ErrorDetail, levelHeld } from '../wire/error-detail.ts'
 import type { NodeId } from '../raft/types.ts'
 import type { KeptResponses } from './health/kept-responses.ts'
@@ -42,6 +42,10 @@ export class RequestGuard {
   allowsReadIndex(leader: NodeId): boolean {
     const { peers, servingGuard } = this.#deps
     return servingGuard.refusal === undefined && peers.has(leader, READ_INDEX_FEATURE)
+  }
+
+  allowsPipelinedReads({ role, leader }: RoleStatus): boolean {
+    return role === 'leader' || (leader !== undefined && this.#deps.peers.has(leader, READ_PIPELINE_FEATURE))
   }
 
   /**

@@ -64,6 +64,7 @@ function writeMessage(writer: Writer, message: Message): void {
       writer.optionalUint(3, message.prevLogTerm)
       writer.optionalFixed32(4, message.prevChecksum)
       writer.optionalUint(5, message.leaderCommit)
+      if (message.isNews) writer.optionalBool(6, true)
       break
     case 'appendReply':
       writer.optionalBool(1, message.success)
@@ -312,6 +313,7 @@ function readAppend({ from, to, term }: Envelope, body: Reader): AppendEntries {
   let prevLogTerm = 0
   let prevChecksum = 0
   let leaderCommit = 0
+  let isNews = false
   const runs: Uint8Array[] = []
   let runStart = -1
   for (;;) {
@@ -340,6 +342,9 @@ function readAppend({ from, to, term }: Envelope, body: Reader): AppendEntries {
       case 0x28:
         leaderCommit = body.uint()
         break
+      case 0x30:
+        isNews = body.uint() !== 0
+        break
       default:
         body.skip(tag)
     }
@@ -353,6 +358,19 @@ function readAppend({ from, to, term }: Envelope, body: Reader): AppendEntries {
   if (last !== undefined && last.term > term) {
     throw new WireError(`entry ${last.index} has term ${last.term}, but its leader is in term ${term}`)
   }
+  if (isNews)
+    return {
+      type: 'append',
+      from,
+      to,
+      term,
+      prevLogIndex,
+      prevLogTerm,
+      prevChecksum,
+      entries,
+      leaderCommit,
+      isNews,
+    }
   return {
     type: 'append',
     from,

@@ -7,6 +7,7 @@ import {
   READ_INDEX_FEATURE,
   TRANSFER_FEATURE,
   WRITE_TAG_FEATURE,
+  READ_PIPELINE_FEATURE,
 } from '../../src/transport/hello.ts'
 import type { Greeting, Refusal } from '../../src/transport/transport.ts'
 import {
@@ -86,6 +87,7 @@ export function transportConformance(
         FORWARD_FEATURE,
         LIFECYCLE_FEATURE,
         WRITE_TAG_FEATURE,
+        READ_PIPELINE_FEATURE,
       ]
       assert.deepEqual(atN1, [
         { id: 'n2', incarnation: 22, clientAddress: 'client of n2', ...SILENT_GREETING, features },

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import type { Message } from '../../src/raft/messages.ts'
+import { MAX_READ_ROUNDS } from '../../src/raft/reads.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import { command, entriesOfTerms } from './support/entries.ts'
 import { Lone, type LoneOptions } from './support/lone.ts'
@@ -73,6 +74,23 @@ describe('a read at a follower', () => {
     assert.deepEqual(lone.server.served, [1], 'a duplicate is ignored')
     assert.deepEqual(lone.receive(readIndexReply({ context: next[0]! })), [])
     assert.deepEqual(lone.server.served, [1, 2, 3])
+  })
+
+  it('is served by the reply to its own pipelined request or a later one, of which there is a limited number', () => {
+    const lone = follower()
+    const ids = Array.from({ length: MAX_READ_ROUNDS + 5 }, (_, i) => i + 1)
+    for (const id of ids) {
+      lone.server.step({ type: 'readIndex', id })
+      lone.server.step({ type: 'pipelineReads' })
+    }
+    const contexts = requestsIn(lone.sent())
+    assert.equal(contexts.length, MAX_READ_ROUNDS)
+    for (const context of [contexts[1]!, contexts[0]!, contexts.at(-1)! + 1]) {
+      assert.deepEqual(lone.receive(readIndexReply({ context })), [])
+      assert.deepEqual(lone.server.served, [1, 2])
+    }
+    pass(lone, 11)
+    assert.deepEqual(lone.server.refused, ids.slice(2))
   })
 
   it('ignores the reply to a request from before a restart', () => {
@@ -168,6 +186,24 @@ describe('a leader that receives a read index request', () => {
     assert.deepEqual([confirm('n4', 1), confirm('n5', 1)], [[], [reply]])
     assert.deepEqual([confirm('n4', 2), confirm('n5', 2)], [[], [{ ...reply, to: 'n3', context: 9 }]])
   })
+
+  for (const [who, options] of Object.entries({
+    'one of five voters': { voters: FIVE },
+    'a learner': { raft: { initialConfiguration: configurationOf(['n1', 'n2', 'n3'], ['n4']) } },
+  })) {
+    it(`replies to the newest pipelined request of each round from ${who}`, () => {
+      const lone = leader(options)
+      const request = (context: number) => readIndex({ from: 'n4', context })
+      const confirm = (readContext: number): number[] => {
+        const sent = lone.receive(...['n2', 'n3'].map((from) => heartbeatReply({ from, readContext })))
+        return repliesIn(sent).map(({ context }) => context)
+      }
+      lone.receive(request(7), request(8), request(9))
+      lone.server.step({ type: 'pipelineReads' })
+      lone.receive(request(10))
+      assert.deepEqual([1, 2, 3].map(confirm), [[7], [9], [10]])
+    })
+  }
 
   it('replies only after the first commit of its term', () => {
     const lone = new Lone({ log: [1] })

@@ -43,6 +43,7 @@ describe('random runs: invariants hold after every step, and the cluster settles
         transfers: 0,
         leased: 0,
         followerReads: 0,
+        pipelined: 0,
         cycles: 0,
       }
       for (const seed of SEEDS) addRun(seed, options, totals)

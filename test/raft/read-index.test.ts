@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { configurationOf } from '../../src/raft/configuration.ts'
+import { MAX_READ_ROUNDS } from '../../src/raft/reads.ts'
 import { Cluster } from './support/cluster.ts'
 import { command } from './support/entries.ts'
 import { Lone } from './support/lone.ts'
@@ -75,6 +76,20 @@ describe('linearizable reads (ReadIndex, §6.4)', () => {
     assert.deepEqual(lone.server.served, [1], 'a late answer to the first round')
     lone.receive(heartbeatReply({ from: 'n3', readContext: second!.readContext }))
     assert.deepEqual(lone.server.served, [1, 2, 3])
+  })
+
+  it('a reply confirms the pipelined rounds up to its own, of which there is a limited number', () => {
+    const lone = leader()
+    const ids = Array.from({ length: MAX_READ_ROUNDS + 5 }, (_, i) => i + 1)
+    for (const id of ids) {
+      lone.server.step({ type: 'readIndex', id })
+      lone.server.step({ type: 'pipelineReads' })
+    }
+    assert.equal(beats(lone.sent()).length, 2 * MAX_READ_ROUNDS)
+    assert.deepEqual(lone.receive(heartbeatReply({ readContext: 2 })), [])
+    assert.deepEqual(lone.server.served, [1, 2])
+    lone.receive(heartbeat({ term: 5 }))
+    assert.deepEqual(lone.server.refused, ids.slice(2))
   })
 
   it('a lost round is retried with the next heartbeat', () => {

@@ -334,6 +334,7 @@ export const message: fc.Arbitrary<Message> = fc.oneof(
         prevLogTerm: previous.term,
         prevChecksum: previous.checksum,
         entries: [...first, ...second],
+        ...(first.length === 0 && { isNews: true as const }),
       }
     }),
   fc.record({

@@ -32,8 +32,8 @@ export const READING: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/reads.ts',
-        find: `this.#indexed.push({ index, ids: this.#requested.ids, since: this.#ticks })`,
-        replace: `this.#indexed.push({ index, ids: [...this.#requested.ids, ...this.#waiting.splice(0)], since: this.#ticks })`,
+        find: `this.#indexed.push({ index, ids, since: this.#ticks })`,
+        replace: `this.#indexed.push({ index, ids: [...ids, ...this.#waiting.splice(0)], since: this.#ticks })`,
       },
     ],
     caughtBy: simulation(3, 50),
@@ -68,8 +68,8 @@ export const READING: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/reads.ts',
-        find: `if (context !== this.#requested?.context) return`,
-        replace: `if (context < 0 || this.#requested === undefined) return`,
+        find: `context - (this.#requested[0]?.context ?? Infinity) + 1`,
+        replace: `Math.max(1, context - (this.#requested[0]?.context ?? Infinity) + 1)`,
       },
     ],
     caughtBy: simulation(3, 50, ['duplication', 'reordering', 'delay']),
@@ -122,5 +122,41 @@ export const READING: readonly Mutant[] = [
       },
     ],
     caughtBy: swarm('sessionless-writes', 'no mixed-releases'),
+  },
+  {
+    name: 'pipelined-request-shares-earlier-index',
+    mistake: 'The reply to one read index request also serves the later requests in flight',
+    edits: [
+      {
+        file: 'src/raft/reads.ts',
+        find: `this.#requested.splice(0, count)`,
+        replace: `this.#requested.splice(0)`,
+      },
+    ],
+    caughtBy: COUNTEREXAMPLES,
+  },
+  {
+    name: 'pipelined-request-answered-early',
+    mistake: 'A leader replies to a request after a round that started before it arrived',
+    edits: [
+      {
+        file: 'src/raft/leader.ts',
+        find: `readRequests[0]!.round <= context`,
+        replace: `readRequests[0]!.round <= context + 1`,
+      },
+    ],
+    caughtBy: tests('raft/follower-reads'),
+  },
+  {
+    name: 'pipelined-request-replaces-earlier',
+    mistake: 'A leader keeps one request per follower, so that each new one postpones the reply',
+    edits: [
+      {
+        file: 'src/raft/leader.ts',
+        find: `progress.readRequests.at(-1)?.round === round`,
+        replace: `progress.readRequests.length > 0`,
+      },
+    ],
+    caughtBy: tests('raft/follower-reads'),
   },
 ]

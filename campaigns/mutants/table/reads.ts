@@ -35,7 +35,7 @@ export const READS: readonly Mutant[] = [
         file: 'src/raft/leader.ts',
         find: `    this.#confirmReads()
 `,
-        replace: `    if (this.#reads.confirm(this.#reads.context)) this.#startReadRound()
+        replace: `    if (this.#reads.confirm(this.#reads.context)) this.startReadRound()
 `,
       },
     ],
@@ -62,8 +62,8 @@ export const READS: readonly Mutant[] = [
         find: `  add(id: number, isEarly = false): void {\n    this.#waiting.push(id)\n`,
         replace:
           `  add(id: number, isEarly = false): void {\n` +
-          `    if (this.#current === undefined) this.#waiting.push(id)\n` +
-          `    else this.#current = { ...this.#current, ids: [...this.#current.ids, id] }\n`,
+          `    if (this.#inFlight.length === 0) this.#waiting.push(id)\n` +
+          `    else this.#inFlight[0] = { ...this.#inFlight[0]!, ids: [...this.#inFlight[0]!.ids, id] }\n`,
       },
     ],
     caughtBy: model(3),
@@ -105,5 +105,29 @@ export const READS: readonly Mutant[] = [
       },
     ],
     caughtBy: tests('raft/read-index'),
+  },
+  {
+    name: 'pipelined-round-confirmed-early',
+    mistake: 'The replies to one read round also confirm the later rounds in flight',
+    edits: [
+      {
+        file: 'src/raft/reads.ts',
+        find: `this.#inFlight[0]!.context <= context`,
+        replace: `(this.#inFlight[0]!.context <= context || this.#inFlight.length < before)`,
+      },
+    ],
+    caughtBy: tests('raft/read-index'),
+  },
+  {
+    name: 'pipelined-on-busy-network',
+    mistake: 'A follower mistakes a busy leader for a distant one, and sends it more requests',
+    edits: [
+      {
+        file: 'src/replica/driver.ts',
+        find: `!deps.notes.lifecycle.isNetworkFast && deps.guard`,
+        replace: `deps.guard`,
+      },
+    ],
+    caughtBy: tests('replica/regions'),
   },
 ]

@@ -75,8 +75,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/leader.ts',
-        find: `    progress.sentCommit = Math.min(this.#state.commitIndex, progress.matchIndex)`,
-        replace: `    progress.sentCommit = Math.max(this.#state.commitIndex, progress.matchIndex)`,
+        find: `    const commit = Math.min(this.#state.commitIndex, progress.matchIndex)`,
+        replace: `    const commit = Math.max(this.#state.commitIndex, progress.matchIndex)`,
       },
       {
         file: 'src/raft/follower.ts',
@@ -93,8 +93,8 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/raft/follower.ts',
-        find: `    this.learnCommit(message.leaderCommit)\n    this.#acknowledge(from, matchIndex)`,
-        replace: `    this.learnCommit(message.leaderCommit)\n    this.#acknowledge(from, log.lastIndex)`,
+        find: `    this.learnCommit(message.leaderCommit)\n    if (!message.isNews) this.#acknowledge(from, matchIndex)`,
+        replace: `    this.learnCommit(message.leaderCommit)\n    if (!message.isNews) this.#acknowledge(from, log.lastIndex)`,
       },
     ],
     caughtBy: tests('raft/append-entries'),
@@ -244,5 +244,17 @@ export const REPLICATION: readonly Mutant[] = [
       },
     ],
     caughtBy: tests('raft/replication', 'raft/servers', 'raft/log-consistency'),
+  },
+  {
+    name: 'commit-notice-unchecked',
+    mistake: 'A follower adopts the commit index of an empty append without checking its previous entry',
+    edits: [
+      {
+        file: 'src/raft/follower.ts',
+        find: `    if (prevLogIndex < log.boundary.index) {`,
+        replace: `    if (message.isNews) this.#state.commit(Math.min(message.leaderCommit, log.lastIndex))\n    if (prevLogIndex < log.boundary.index) {`,
+      },
+    ],
+    caughtBy: tests('raft/commit-notice'),
   },
 ]

@@ -22,6 +22,8 @@ export class LifecycleNotes {
   /** The highest commit index that a leader has reported. */
   leaderCommit: LogIndex = 0
   isBehind = false
+  /** True if pings show that the other voters are near, so that a late reply means that its sender is busy. */
+  isNetworkFast = false
   /** True while the leader refuses writes for lack of disk space. */
   isOutOfSpace = false
   departure: 'stopping' | 'leaving' | undefined

@@ -8,6 +8,7 @@ import type { Estimate, SpeedReport } from '../../wire/ping.ts'
 import type { ImpairmentOf } from '../lifecycle/follower-health.ts'
 import { priorityOf } from '../lifecycle/leadership-transfer.ts'
 import type { LifecycleDeps } from '../lifecycle/readiness.ts'
+import { LONG_ROUND_TRIP_MS } from '../reads/read-pacer.ts'
 import { Comparison, type Slowness } from './comparison.ts'
 import { SyncTimes } from './estimates.ts'
 import { Pinger, type PingOwner, PingStream } from './ping-stream.ts'
@@ -128,7 +129,7 @@ export class SpeedMonitor implements PingOwner {
   }
 
   #update(): void {
-    const { logWrites, members, peers, priority } = this.#deps
+    const { logWrites, members, notes, peers, priority } = this.#deps
     const { voters } = members.configuration
     const now = this.clock.now()
     // With two voters, every write needs both.
@@ -154,6 +155,8 @@ export class SpeedMonitor implements PingOwner {
     }
     this.comparison = new Comparison(voters, reports)
     this.roundTrips = this.comparison.linksOf(this.id)
+    const near = [...this.roundTrips.values()].filter(({ lowMs }) => lowMs < LONG_ROUND_TRIP_MS)
+    notes.isNetworkFast = takesPart && near.length === voters.length - 1
     this.#survey(
       others.filter((peer) => priorityOf(peer) === priority).map(({ id }) => id),
       now,

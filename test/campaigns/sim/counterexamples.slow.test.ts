@@ -4,9 +4,11 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { CalmCluster } from '../../../campaigns/sim/calm.ts'
 import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
+import { slowDown } from '../../../campaigns/sim/slow-node.ts'
 import { VARIANTS } from '../../../campaigns/spec/instances.ts'
 import { memberChange } from '../../../src/wire/members.ts'
 import { decodePeerFrame } from '../../../src/wire/message.ts'
+import { RecordedRead } from '../../replica/support/driven.ts'
 import { Outcome } from '../../support/manual-clock.ts'
 
 /** Long enough for a round trip and a sync, and too short for an election or a forwarded copy. */
@@ -345,6 +347,30 @@ describe('the counterexample for', () => {
     script.awaitSuccessor()
     script.calm.waitFor(script.normalPut('new'))
     script.expectNoStaleRead('new', release)
+  })
+
+  stage('READ_IN_ORDER', 3, (script) => {
+    const { calm, leader, followers } = script
+    const distant = calm.world.node(followers[0]!)
+    const read = (pauseMs: number): RecordedRead => {
+      const request = new RecordedRead('key')
+      distant.store!.read(request)
+      calm.advance(pauseMs)
+      return request
+    }
+    slowDown(calm.world, distant.id, 'roundTripMs', 40)
+    calm.advance(4000)
+    for (let i = 0; i < 60; i++) read(20)
+    calm.advance(2 * MOMENT_MS)
+    const deliverReplies = script.block(leader, distant.id)
+    read(MOMENT_MS)
+    assert.ok(script.put('new').settled)
+    const later = read(MOMENT_MS)
+    const { started, finished } = distant.replica!.core.readFlow
+    assert.equal(started - finished, 2)
+    deliverReplies()
+    calm.advance(2 * MOMENT_MS)
+    assert.deepEqual(later.responses, ['new'])
   })
 
   stage('NEW_DISK_IS_NEW_NODE', 3, (script) => {

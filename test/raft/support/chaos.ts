@@ -23,6 +23,8 @@ export interface ChaosCounts {
   leased: number
   /** Reads that followers and learners served. */
   followerReads: number
+  /** Read rounds and requests that started while others were in flight. */
+  pipelined: number
   /** Cycles in which a core was given several inputs. */
   cycles: number
 }
@@ -81,6 +83,7 @@ export class Chaos {
       transfers: 0,
       leased: 0,
       followerReads: 0,
+      pipelined: 0,
       cycles: 0,
     }
     this.#random = new Random(seed)
@@ -97,6 +100,7 @@ export class Chaos {
       observer: {
         stepped: (server, input, output) => {
           if (input.type === 'readIndex' && input.now !== undefined) this.counts.leased += output.reads.length
+          if (input.type === 'pipelineReads' && output.messages.length > 0) this.counts.pipelined++
           this.counts.reads += output.reads.length
           if (server.view.role !== 'leader') this.counts.followerReads += output.reads.length
           this.counts.fetches += output.fetches.length
@@ -325,7 +329,9 @@ export class Chaos {
   }
 
   #readAt(server: ModelServer): void {
-    if (server.up) server.step({ type: 'readIndex', id: this.#nextId++ })
+    if (!server.up) return
+    server.step({ type: 'readIndex', id: this.#nextId++ })
+    if (this.#nextId % 2 === 0) server.step({ type: 'pipelineReads' })
   }
 
   /** Reads at every server that believes it is the leader. A resuming server may get a read before any message. */

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { EntryKind, LOG_START } from '../../../src/raft/types.ts'
+import { READ_PIPELINE_FEATURE } from '../../../src/transport/hello.ts'
 import { sealEntries } from '../../../src/wire/entry.ts'
 import { WHOLE_RANGE } from '../../../src/wire/range.ts'
 import type { ReadResponse } from '../../../src/wire/reads.ts'
@@ -52,6 +53,26 @@ describe("a follower's driver", () => {
     driven.driver.read(later)
     await driven.clock.settle()
     assert.deepEqual([gathered.code, later.code, driven.takeSent()], ['NOT_LEADER', 'NOT_LEADER', []])
+  })
+
+  it('pipelines its requests to a distant leader only if that keeps more than one', async () => {
+    const driven = await following()
+    driven.driver.read(new RecordedRead('a'))
+    await driven.clock.settle()
+    for (let i = 0; i < 6; i++) {
+      driven.driver.read(new RecordedRead('a'))
+      await driven.clock.settle()
+      await driven.clock.advance(10)
+      await replyWith(driven, 0)
+    }
+    driven.peerFeatures.add(READ_PIPELINE_FEATURE)
+    driven.driver.read(new RecordedRead('a'))
+    await driven.clock.settle()
+    await driven.clock.advance(3)
+    assert.deepEqual(
+      driven.takeSent().map(({ type }) => type),
+      ['readIndex', 'readIndex'],
+    )
   })
 
   it('leaves lease TTLs to the leader', async () => {
