@@ -1,5 +1,5 @@
 import { type ChildProcess, execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 
 /** A process's resource usage so far. */
 export interface Usage {
@@ -42,6 +42,18 @@ export function parseUsage(stat: string, status: string, ticks: number): Usage {
     cpuMs: ((user + system) * 1000) / ticks,
     rssBytes: Number(rss[1]) * 1024,
     fileBytes: Number(file[1]) * 1024,
+  }
+}
+
+/** Returns the exact CPU time of a process's main thread and of all its threads, in microseconds; NaN without /proc. */
+export function threadTimesOf(pid: number): { readonly mainUs: number; readonly allUs: number } {
+  const timeOf = (thread: number | string): number =>
+    Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, 'utf8')) / 1000
+  try {
+    const allUs = readdirSync(`/proc/${pid}/task`).reduce((sum, thread) => sum + timeOf(thread), 0)
+    return { mainUs: timeOf(pid), allUs }
+  } catch {
+    return { mainUs: NaN, allUs: NaN }
   }
 }
 

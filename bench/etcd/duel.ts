@@ -14,9 +14,10 @@ import { Target, type Role } from './target.ts'
 import { FOOTPRINT_PARTS, type FootprintContext } from './footprint.ts'
 import { ETCD_FLAGS } from '../large/data.ts'
 import { TIMEOUT_MS } from '../large/steps.ts'
+import { measureSerial, SERIAL_PUTS } from './serial.ts'
 
 /** The parts of the duel, in the order in which they run. */
-export const CALL_PARTS = Object.freeze(['cold', 'warm', 'serial', 'load', 'list'] as const)
+export const CALL_PARTS = Object.freeze(['cold', 'serial', 'warm', 'load', 'list'] as const)
 export const DUEL_PARTS = Object.freeze([...CALL_PARTS, 'idle', 'memory', 'rebuild', 'restart'] as const)
 
 /** One of {@link DUEL_PARTS}. */
@@ -156,12 +157,17 @@ async function measure(context: Context, all: readonly Target[]): Promise<void> 
       await measureQuiet(context, at(role), `${ROLE_LABELS[role]}, ${wait} s after start`, 1)
     }
   }
-  for (const role of parts.includes('warm') ? roles : []) {
-    const when = `${ROLE_LABELS[role]}, after ${warmCalls.toLocaleString('en-US')} calls`
-    await measureQuiet(context, at(role), when, warmCalls)
-  }
   if (parts.includes('serial')) {
-    await measureLoad(context, at('leader'), 'One put at a time, back to back (per second)', 'put', 1)
+    context.log('puts back to back')
+    await measureSerial(at('leader'), context.scores, context.signal)
+    for (const target of at('leader')) await leaderChanged(context, target, 'during the puts back to back')
+  }
+  for (const role of parts.includes('warm') ? roles : []) {
+    const isWarm = role === 'leader' && parts.includes('serial')
+    const history = isWarm
+      ? `${SERIAL_PUTS.toLocaleString('en-US')} puts`
+      : `${warmCalls.toLocaleString('en-US')} calls`
+    await measureQuiet(context, at(role), `${ROLE_LABELS[role]}, after ${history}`, isWarm ? 1 : warmCalls)
   }
   const loadRoles = roles.filter((role) => context.loadRoles?.includes(role) ?? true)
   for (const role of parts.includes('load') ? loadRoles : []) {

@@ -115,7 +115,12 @@ const program = new Command('npm run bench -- etcd')
     100,
   )
   .option('--rounds <n>', "timed calls per cell of the duel's quiet rows", wholeNumber, 60)
-  .option('--warm-calls <n>', "number of puts, and of gets, before the duel's warm calls", wholeNumber, 2000)
+  .option(
+    '--warm-calls <n>',
+    "number of puts, and of gets, before the duel's warm calls, unless its serial part has run",
+    wholeNumber,
+    2000,
+  )
   .action((options: Options) => main(options, duelOf(options)))
 
 await program.parseAsync()
