@@ -43,6 +43,12 @@ const DISMISSAL_MS = 250
 /** A stopping server polls for open calls, so that a running one need not count them. In milliseconds. */
 const IDLE_POLL_MS = 5
 
+/**
+ * The connections that may wait to be accepted, unless the system's limit is lower. With Node's default of 511, the kernel
+ * drops the rest of a crowd of reconnecting clients, and they retry after ever longer pauses.
+ */
+const MAX_UNACCEPTED = 65_535
+
 export interface ServerOptions {
   /** Maximum size of a unary request message, in bytes. */
   readonly maxRequestBytes: number
@@ -136,7 +142,10 @@ export class Server {
         this.#net.on('drop', () => this.#options.connections.exhausted('too many open connections'))
         resolve((this.#net.address() as AddressInfo).port)
       }
-      this.#net.once('error', failed).once('listening', listening).listen({ host, port })
+      this.#net
+        .once('error', failed)
+        .once('listening', listening)
+        .listen({ host, port, backlog: MAX_UNACCEPTED })
     })
   }
 
