@@ -2,7 +2,7 @@
 // closes.
 import { BalsaClient } from '../src/index.ts'
 import { count, type SerializedCounts } from './load.ts'
-import type { ClientCertificates } from './clusters/balsa.ts'
+import type { ClientCertificates } from './clusters/unary.ts'
 import { workloadOf, type Op, type WorkloadOptions } from './workload.ts'
 
 /** Sent to the child process, once per result row. */

@@ -41,7 +41,7 @@ const program = new Command('npm run bench -- all')
   .option('--only <list>', `sections to measure, of ${NAMES.join(', ')}`, listOf(oneOf(NAMES)))
   .option(
     '--previous <dir>',
-    'add a checkout of the previous release to the duel; build it with this version of Node.js',
+    'add a checkout of the previous release to the duel and the regions; build it with this version of Node.js',
     releaseIn,
   )
   .option('--dir <dir>', 'directory for temporary data; must be on disk', fromCaller, tmpdir())

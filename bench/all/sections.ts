@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import type { Outcome } from '../availability/rounds.ts'
+import { conditionsTable, type Part, type PartResult } from '../conditions/table.ts'
 import type { Run } from '../etcd/pairs.ts'
 import { PROGRAMS } from '../etcd/preconditions.ts'
 import { ratiosOf, throughputPlot } from '../etcd/report.ts'
@@ -56,6 +57,12 @@ export const SECTIONS: readonly Section[] = Object.freeze([
   { name: 'overload', seconds: 65, measure: overload },
   { name: 'fast', seconds: 15, measure: fastWrites },
   { name: 'memory', seconds: 40, measure: memory },
+  conditions('regions', 40),
+  conditions('loss', 35),
+  conditions('syncs', 30),
+  conditions('wear', 40),
+  conditions('reconnect', 100),
+  conditions('growth', 600),
   { name: 'large', seconds: 960, diskBytes: diskBytesOf(LARGE_STORE), measure: large },
 ])
 
@@ -116,6 +123,18 @@ async function memory({ programs, quick }: Context): Promise<Measurement> {
     words(`--key-memory --keys ${quick ? 20_000 : 500_000}`),
   )
   return { markdown: tables.memorySentence(result!) }
+}
+
+function conditions(part: Part, seconds: number): Section {
+  const measure = async ({ programs, quick, previous }: Context): Promise<Measurement> => {
+    // In the other parts, a further cluster would add minutes, or compete for the CPUs.
+    const contestant =
+      previous && part === 'regions' ? ['--contestant', `${previous.version}=${previous.dir}`] : []
+    const args = [...words(`--parts ${part} --scale ${quick ? 0.02 : 1}`), ...contestant]
+    const [result] = await programs.run<PartResult>('bench/conditions/main.ts', args)
+    return { markdown: conditionsTable(result!) }
+  }
+  return { name: part, seconds, needsEtcd: true, measure }
 }
 
 async function large({ programs, quick }: Context): Promise<Measurement> {

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ClusterCertificates } from '../../src/cli/cluster/certificates.ts'
 import { ALLOCATOR_SETTINGS, nodeFlags } from '../../src/cli/node-flags.ts'
 import { BalsaClient, type NodeStatus } from '../../src/index.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
@@ -34,14 +33,9 @@ export interface Build {
 export interface BalsaOptions extends ClusterOptions, Build {
   /** Default: `balsa`. */
   readonly api?: Api
-  /** Enables TLS on both ports of each node, with certificates for nodes and clients. */
-  readonly tls?: boolean
   /** A one-way delay between the nodes, and between clients and nodes. */
   readonly delayMs?: number
 }
-
-/** The paths of a client's PEM files. */
-export type ClientCertificates = Readonly<Record<'ca' | 'cert' | 'key', string>>
 
 export async function startBalsa(options: BalsaOptions = {}): Promise<BalsaCluster> {
   return (await BalsaCluster.create(options)).startAll()
@@ -53,35 +47,23 @@ export class BalsaCluster extends Cluster {
   readonly api: Api
   readonly kv: Cluster['kv']
   readonly client: BalsaClient
-  /** Undefined without TLS. */
-  readonly tls: ClientCertificates | undefined
   readonly #build: Build
-  readonly #certificates: ClusterCertificates | undefined
   readonly #latency: Latency | undefined
 
-  private constructor(
-    layout: Layout,
-    options: BalsaOptions,
-    certificates?: ClusterCertificates,
-    latency?: Latency,
-  ) {
+  private constructor(layout: Layout, options: BalsaOptions, latency?: Latency) {
     super(layout)
     this.api = options.api ?? 'balsa'
     this.kv = this.api === 'etcd' ? ETCD_METHODS : { put: KV.Put!, get: KV.Get!, range: KV.Range! }
     this.#build = options
-    this.#certificates = certificates
     this.#latency = latency
-    this.tls = certificates?.client as ClientCertificates | undefined
     this.client = new BalsaClient({ endpoints: this.endpoints, tls: this.tls, timeoutMs: layout.timeoutMs })
   }
 
   /** A cluster whose nodes are not started yet. */
   static async create(options: BalsaOptions): Promise<BalsaCluster> {
     const layout = await layOut(options)
-    const certificates = options.tls ? new ClusterCertificates(layout.dir) : undefined
-    await certificates?.ensure(layout.nodes.map(({ id }) => id))
     const latency = options.delayMs ? await Latency.create(layout.nodes, options.delayMs) : undefined
-    return new BalsaCluster(layout, options, certificates, latency)
+    return new BalsaCluster(layout, options, latency)
   }
 
   override get endpoints(): readonly string[] {
@@ -107,7 +89,7 @@ export class BalsaCluster extends Cluster {
         node.peerAddress,
       ],
       ...['--listen', node.address, '--advertise', this.#clientAddressOf(node)],
-      ...(this.#certificates?.flagsOf(node.id) ?? []),
+      ...(this.layout.certificates?.flagsOf(node.id) ?? []),
       ...this.layout.flags,
     ]
     node.start(this.layout.launcher(node.id, command), { ...ALLOCATOR_SETTINGS, ...env })
@@ -115,7 +97,7 @@ export class BalsaCluster extends Cluster {
 
   /** Also waits for all features, unless the build is another one, whose newest level is unknown. */
   override async ready(): Promise<void> {
-    if (this.tls === undefined) await super.ready()
+    await super.ready()
     const level = this.#build.cli === undefined ? NEWEST_LEVEL : 0
     for (const node of this.nodes) {
       await node.until(async () => {

@@ -2,10 +2,11 @@ import { randomBytes } from 'node:crypto'
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { ClusterCertificates } from '../../src/cli/cluster/certificates.ts'
 import { Network } from './network.ts'
 import { ETCD_KV, NodeProcess, PEER_PORT_OFFSET } from './node.ts'
 import { freeBasePort } from './ports.ts'
-import type { UnaryMethod } from './unary.ts'
+import type { ClientCertificates, UnaryMethod } from './unary.ts'
 
 export type Api = 'balsa' | 'etcd'
 
@@ -24,10 +25,13 @@ export interface ClusterOptions {
   readonly timeoutMs?: number
   /** Connects the nodes through {@link Cluster.network}, whose links can be slowed or cut. */
   readonly hasNetwork?: boolean
+  /** Enables TLS on both ports of each node, with certificates for nodes and clients. */
+  readonly tls?: boolean
 }
 
 /** The options with their defaults, and the nodes, which are not started yet. */
-export interface Layout extends Required<Omit<ClusterOptions, 'nodes' | 'basePort' | 'hasNetwork'>> {
+export interface Layout extends Required<Omit<ClusterOptions, 'nodes' | 'basePort' | 'hasNetwork' | 'tls'>> {
+  readonly certificates: ClusterCertificates | undefined
   readonly nodes: readonly NodeProcess[]
   readonly network: Network | undefined
   readonly isTemporary: boolean
@@ -38,7 +42,10 @@ export async function layOut(options: ClusterOptions): Promise<Layout> {
   const basePort = await freeBasePort(options.basePort ?? 21_001, nodes, PEER_PORT_OFFSET)
   const dir = options.dir ?? (await mkdtemp(join(tmpdir(), 'balsa-bench-')))
   await mkdir(dir, { recursive: true })
-  const processes = Array.from({ length: nodes }, (_, i) => new NodeProcess(dir, basePort, i))
+  const certificates = options.tls ? new ClusterCertificates(dir) : undefined
+  await certificates?.ensure(Array.from({ length: nodes }, (_, i) => `n${i + 1}`))
+  const tls = certificates?.client as ClientCertificates | undefined
+  const processes = Array.from({ length: nodes }, (_, i) => new NodeProcess(dir, basePort, i, tls))
   const network = options.hasNetwork ? await Network.create(processes) : undefined
   return {
     dir,
@@ -47,6 +54,7 @@ export async function layOut(options: ClusterOptions): Promise<Layout> {
     timeoutMs,
     nodes: processes,
     network,
+    certificates,
     isTemporary: options.dir === undefined,
   }
 }
@@ -68,6 +76,11 @@ export abstract class Cluster implements AsyncDisposable {
 
   get endpoints(): readonly string[] {
     return this.nodes.map(({ address }) => address)
+  }
+
+  /** Undefined without TLS. */
+  get tls(): ClientCertificates | undefined {
+    return this.layout.certificates?.client as ClientCertificates | undefined
   }
 
   get network(): Network {

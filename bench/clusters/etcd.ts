@@ -1,3 +1,5 @@
+import { dirname } from 'node:path'
+import { filesIn } from '../../src/cli/certs/certificate-directory.ts'
 import { PROGRAMS } from '../etcd/preconditions.ts'
 import {
   Cluster,
@@ -39,6 +41,7 @@ class EtcdCluster extends Cluster {
   readonly api = 'etcd'
   readonly kv = ETCD_METHODS
   readonly #program: string
+  readonly #scheme = this.tls === undefined ? 'http' : 'https'
 
   constructor(layout: Layout, program: string) {
     super(layout)
@@ -46,15 +49,42 @@ class EtcdCluster extends Cluster {
   }
 
   start(node: NodeProcess, state: 'new' | 'existing' = 'new'): void {
-    const [clientUrl, peerUrl] = [`http://${node.address}`, `http://${this.peerAddressOf(node)}`]
-    const peers = this.nodes.map((peer) => `${peer.id}=http://${this.peerAddressOf(peer)}`).join(',')
+    const [clientUrl, peerUrl] = [
+      `${this.#scheme}://${node.address}`,
+      `${this.#scheme}://${this.peerAddressOf(node)}`,
+    ]
+    const peers = this.nodes
+      .map((peer) => `${peer.id}=${this.#scheme}://${this.peerAddressOf(peer)}`)
+      .join(',')
     const command = [
       ...[this.#program, '--name', node.id, '--data-dir', node.dataDir],
       ...['--listen-client-urls', clientUrl, '--advertise-client-urls', clientUrl],
-      ...['--listen-peer-urls', `http://${node.peerAddress}`, '--initial-advertise-peer-urls', peerUrl],
+      ...[
+        '--listen-peer-urls',
+        `${this.#scheme}://${node.peerAddress}`,
+        '--initial-advertise-peer-urls',
+        peerUrl,
+      ],
       ...['--initial-cluster', peers, '--initial-cluster-state', state, ...TIMING, ...this.layout.flags],
+      ...this.#tlsFlagsOf(node),
     ]
     node.start(this.layout.launcher(node.id, command))
+  }
+
+  #tlsFlagsOf({ id }: NodeProcess): string[] {
+    if (this.tls === undefined) return []
+    const { ca } = this.tls
+    const { certificate, key } = filesIn(dirname(ca), id)
+    const flags = [
+      '--cert-file',
+      certificate,
+      '--key-file',
+      key,
+      '--trusted-ca-file',
+      ca,
+      '--client-cert-auth',
+    ]
+    return [...flags, ...flags.map((flag) => flag.replace(/^--/, '--peer-'))]
   }
 
   leader(): Promise<NodeProcess> {
@@ -90,7 +120,7 @@ class EtcdCluster extends Cluster {
     // etcd rejects changes until its members have been connected for five seconds.
     await eventually(() => client.call(MEMBERSHIP.MemberRemove!, { ID }))
     await eventually(() =>
-      client.call(MEMBERSHIP.MemberAdd!, { peerURLs: [`http://${this.peerAddressOf(node)}`] }),
+      client.call(MEMBERSHIP.MemberAdd!, { peerURLs: [`${this.#scheme}://${this.peerAddressOf(node)}`] }),
     )
     this.start(node, 'existing')
     await node.serving(this.layout.timeoutMs)

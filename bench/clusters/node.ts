@@ -3,7 +3,7 @@ import { closeSync, openSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { stopProcess } from '../processes.ts'
-import { methodsOf, UnaryClient } from './unary.ts'
+import { type ClientCertificates, methodsOf, UnaryClient } from './unary.ts'
 
 /** The offset from a node's client port to its peer port. */
 export const PEER_PORT_OFFSET = 50
@@ -24,12 +24,12 @@ export class NodeProcess {
   readonly #logFile: string
   #child: ChildProcess | undefined
 
-  constructor(dir: string, basePort: number, index: number) {
+  constructor(dir: string, basePort: number, index: number, tls?: ClientCertificates) {
     this.id = `n${index + 1}`
     this.dataDir = join(dir, this.id)
     this.address = `127.0.0.1:${basePort + index}`
     this.peerAddress = `127.0.0.1:${basePort + PEER_PORT_OFFSET + index}`
-    this.client = new UnaryClient(this.address)
+    this.client = new UnaryClient(this.address, tls)
     this.#logFile = join(dir, `${this.id}.log`)
   }
 
@@ -52,6 +52,11 @@ export class NodeProcess {
     process.once('exit', kill)
     child.once('exit', () => process.off('exit', kill))
     this.#child = child
+  }
+
+  /** Returns everything that the node has printed. */
+  log(): string {
+    return readFileSync(this.#logFile, 'utf8')
   }
 
   signal(name: NodeJS.Signals): void {
@@ -77,7 +82,7 @@ export class NodeProcess {
         return
       } catch (cause) {
         if (!this.isRunning)
-          throw new Error(`${this.id} exited:\n${readFileSync(this.#logFile, 'utf8').slice(-2000)}`, {
+          throw new Error(`${this.id} exited:\n${this.log().slice(-2000)}`, {
             cause,
           })
         if (performance.now() > deadline) throw cause

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
 import { stopProcess } from '../processes.ts'
-import { eventually } from './cluster.ts'
+import { eventually, type Layout } from './cluster.ts'
 import type { NodeProcess } from './node.ts'
 
 const SYNCS = 'fsync,fdatasync'
@@ -12,8 +12,7 @@ const SYNCS = 'fsync,fdatasync'
  * also slows the node's other system calls a little.
  */
 export async function slowSyncs({ id, pid }: NodeProcess, delayMs: number): Promise<AsyncDisposable> {
-  const filters = ['-e', `trace=${SYNCS}`, '-e', `inject=${SYNCS}:delay_exit=${Math.round(delayMs * 1000)}`]
-  const strace = spawn('strace', ['-f', '-qq', '-o', '/dev/null', ...filters, '-p', String(pid)], {
+  const strace = spawn('strace', ['-f', '-qq', '-o', '/dev/null', ...filtersOf(delayMs), '-p', String(pid)], {
     stdio: ['ignore', 'ignore', 'inherit'],
   })
   await once(strace, 'spawn')
@@ -23,4 +22,23 @@ export async function slowSyncs({ id, pid }: NodeProcess, delayMs: number): Prom
     return true
   }, 10_000)
   return { [Symbol.asyncDispose]: () => stopProcess(strace, 'SIGKILL') }
+}
+
+/**
+ * Returns a launcher that delays every sync, and records it in the node's log. Unlike {@link slowSyncs}, it can have the
+ * kernel filter the system calls, which costs much less.
+ */
+export function tracingSyncs(delayMs: number): Layout['launcher'] {
+  const strace = ['strace', '-D', '-f', '--seccomp-bpf', '-qq', '-e', 'signal=none', ...filtersOf(delayMs)]
+  return (_id, command) => [...strace, ...command]
+}
+
+/** Counts the syncs that {@link tracingSyncs} has recorded. */
+export function syncsIn(log: string): number {
+  return log.match(/\bf(?:data)?sync\(/g)?.length ?? 0
+}
+
+function filtersOf(delayMs: number): string[] {
+  const delay = ['-e', `inject=${SYNCS}:delay_exit=${Math.round(delayMs * 1000)}`]
+  return ['-e', `trace=${SYNCS}`, ...(delayMs > 0 ? delay : [])]
 }

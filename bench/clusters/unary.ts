@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { Client, credentials } from '@grpc/grpc-js'
 import { loadSync, type MethodDefinition } from '@grpc/proto-loader'
@@ -23,15 +24,23 @@ export function methodsOf(
   return found
 }
 
+/** The paths of a client's PEM files. */
+export type ClientCertificates = Readonly<Record<'ca' | 'cert' | 'key', string>>
+
 /** Makes unary calls to one address through grpc-js. Used for both systems. */
 export class UnaryClient implements Disposable {
   readonly #client: Client
 
-  constructor(address: string) {
+  constructor(address: string, tls?: ClientCertificates) {
+    const security = tls
+      ? credentials.createSsl(readFileSync(tls.ca), readFileSync(tls.key), readFileSync(tls.cert))
+      : credentials.createInsecure()
     // Reconnect quickly after a member dies. By default, grpc-js backs off for up to two minutes.
-    this.#client = new Client(address, credentials.createInsecure(), {
+    this.#client = new Client(address, security, {
       'grpc.initial_reconnect_backoff_ms': 100,
       'grpc.max_reconnect_backoff_ms': 200,
+      // SNI cannot carry an IP address.
+      ...(tls && { 'grpc.ssl_target_name_override': 'localhost' }),
     })
   }
 

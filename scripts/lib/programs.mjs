@@ -10,6 +10,7 @@ export const BENCHMARKS = {
   large: ['bench/large/main.ts', 'restart, rebuild, back up and load a store of many gigabytes'],
   availability: ['bench/availability/main.ts', 'how long writes stop after a fault'],
   failover: ['bench/failover/main.ts', "errors and latency of etcd's clients when a node fails or is slow"],
+  conditions: ['bench/conditions/main.ts', 'regions, packet loss, slow disks and many clients, beside etcd'],
   watches: ['bench/watches.ts', 'event latency with 100,000 watches'],
   profile: ['bench/profile/main.ts', 'CPU profile of the leader under load'],
   echo: ['bench/echo/main.ts', 'cost of an empty gRPC call'],
