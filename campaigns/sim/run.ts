@@ -16,6 +16,7 @@ import { MAX_TTL_MS } from './workload/lease-holder.ts'
 import { expectSlowLeaderToLeave } from './swarm/leadership.ts'
 import { Rng } from './engine/rng.ts'
 import { failLeader } from './swarm/interrupted-writes.ts'
+import { ReadBursts } from './workload/read-bursts.ts'
 
 /** The result of a run. */
 export interface RunResult {
@@ -105,6 +106,8 @@ class Run {
       client.start()
     for (const watcher of world.watchers) watcher.start()
     world.swarm?.start()
+    const bursts = new ReadBursts(world)
+    bursts.start()
     runMicrotasks()
     this.#schedule(faults)
     this.#until(world.plan.troubleMs)
@@ -120,6 +123,8 @@ class Run {
     this.#expectWork()
     this.#expectLocks()
     this.#expectService()
+    if (!bursts.isDone && !this.#within(RECOVERY_MS, () => bursts.isDone))
+      world.broken('liveness', 'a read of a burst never got a response')
     this.#expectCounters()
     this.#expectNoLease()
     this.#expectExpiryDespiteElections()
