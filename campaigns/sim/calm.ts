@@ -9,15 +9,16 @@ import { Process } from './engine/process.ts'
 import { planOf } from './plan.ts'
 import { createClient } from './workload/library.ts'
 import { World } from './world.ts'
+import type { Settings } from './settings.ts'
 
 /** A simulated cluster with no scheduled faults. Tests inject their own. */
 export class CalmCluster {
   readonly world: World
 
   /** @param old nodes that run an older release until the test upgrades them */
-  constructor(seed: number, nodes: number, old: readonly NodeId[] = []) {
+  constructor(seed: number, nodes: number, old: readonly NodeId[] = [], settings: Partial<Settings> = {}) {
     const upgrades = new Map(old.map((id) => [id, Infinity]))
-    this.world = new World({ ...planOf(seed, { nodes: [nodes], faults: [] }), upgrades })
+    this.world = new World({ ...planOf(seed, { nodes: [nodes], faults: [] }), upgrades, ...settings })
     for (const node of this.world.nodes) node.start()
     runMicrotasks()
   }

@@ -35,12 +35,18 @@ export function queueDepsOf(deps: ClientDeps, kind: QueueDeps['kind']): QueueDep
   const { dispatcher, leases, namespace, reporter, requests, runtime } = deps
   return {
     kind,
+    namespace,
+    requests,
     runtime,
     reporter,
     isClosed: () => dispatcher.closed,
-    grant(options) {
+    grant(id, terms) {
       const self = runtime.process?.()
-      return leases.grant(options, self && { ...self, sinceMs: Date.now(), isElection: kind === 'election' })
+      return leases.grantAs(
+        id,
+        terms,
+        self && { ...self, sinceMs: Date.now(), isElection: kind === 'election' },
+      )
     },
     ownerOf: (id, timeoutMs, signal) =>
       new Promise((resolve, reject) => {

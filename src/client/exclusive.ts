@@ -2,8 +2,9 @@ import { AbortedError, BalsaError, LockLostError, TaskStoppedError } from '../er
 import { checkFunction, type Value } from './arguments.ts'
 import { anyOf } from './abort-signals.ts'
 import type { Leadership, Lock, Turn } from './locks.ts'
-import { keyGoneError, type QueueClient } from './queue.ts'
-import { abortedBy, retryRead } from './retry.ts'
+import { keyGoneError } from './queue.ts'
+import { abortedBy } from './retry.ts'
+import type { StoreDeps } from './join.ts'
 
 export interface LeadOptions {
   /** The value that `leaderOf` returns. */
@@ -65,7 +66,7 @@ export class RunningTasks {
  * @internal
  */
 export async function runLocked<Result>(
-  client: QueueClient,
+  deps: StoreDeps,
   name: string,
   lock: Lock,
   task: (lock: Lock) => Result,
@@ -77,12 +78,11 @@ export async function runLocked<Result>(
   if (lock.wasReleased) return result
   try {
     // The signal can lag, for example if the task blocked the event loop.
-    const { entries } = await retryRead(() => client.read([lock.key], { signal: lock.lossSignal }))
-    if (lock.isHeldIn(entries[0])) return result
+    if (await lock.vacate(deps)) return result
   } catch (error) {
-    throw lostError(`${label} may have been lost while in use`, lock.loss ?? (error as Error), result)
+    throw lostError(`${label} may have been lost while in use`, error as Error, result)
   }
-  throw lostError(`${label} was lost while in use`, lock.loss ?? keyGoneError(lock.key), result)
+  throw lostError(`${label} was lost while in use`, keyGoneError(lock.key), result)
 }
 
 /** @internal */

@@ -116,19 +116,40 @@ export class LeaseHolder {
   }
 
   /** Grants a lease and keeps it alive. */
-  grant(terms: LeaseTerms & CallOptions, owner?: LeaseOwner): Promise<Lease> {
+  grant(terms: LeaseTerms & CallOptions): Promise<Lease> {
     return promiseOf('lease', undefined, (resolve, reject) => {
       const { ttlMs, ...options } = checkObject(terms)
       const sentAt = this.#clock.now()
-      const operation = {
-        type: 'grantLease',
-        lease: 0n,
-        ttlMs: checkCount('ttlMs', ttlMs),
-        ...(owner && { owner }),
-      } as const
+      const operation = { type: 'grantLease', lease: 0n, ttlMs: checkCount('ttlMs', ttlMs) } as const
       const complete = ({ lease = 0n }: { readonly lease?: bigint | undefined }): void =>
-        resolve(this.#hold(lease, ttlMs, sentAt))
+        resolve(this.#hold(heldLease(lease, ttlMs, sentAt)))
       this.#requests.write(operation, options, complete, reject)
+    })
+  }
+
+  /**
+   * Like `grant`, with an id that the caller may use before the response arrives. The lease can then have a key even if
+   * this fails, so it is revoked in that case.
+   */
+  grantAs(id: bigint, { ttlMs, ...options }: LeaseTerms & CallOptions, owner?: LeaseOwner): Promise<Lease> {
+    return promiseOf('lease', undefined, (resolve, reject) => {
+      const held = heldLease(id, ttlMs, this.#clock.now())
+      const complete = (): void => {
+        resolve(this.#hold(held))
+        // After a late response, the caller would rely on the lease before the timer can give it up.
+        if (this.#clock.now() >= held.renewAt) this.#checkLeases(0)
+      }
+      const fail = (error: BalsaError): void => {
+        reject(error)
+        // This must be synchronous: a closing dispatcher accepts it only while it aborts its calls.
+        if (error.outcomeUnknown) this.#revoke(held, error.message).catch(() => {})
+      }
+      this.#requests.write(
+        { type: 'grantLease', lease: id, ttlMs, ...(owner && { owner }) },
+        options,
+        complete,
+        fail,
+      )
     })
   }
 
@@ -151,9 +172,8 @@ export class LeaseHolder {
     return this.#closed && this.#held.size === 0
   }
 
-  #hold(id: bigint, ttlMs: number, sentAt: number): Lease {
-    const ended = new AbortController()
-    const held = { id, ttlMs, ended, sentAt, renewAt: sentAt + ttlMs * RENEW_FRACTION }
+  #hold(held: HeldLease): Lease {
+    const { id, ttlMs, ended } = held
     this.#held.add(held)
     this.#wakeAt(held.renewAt)
     return new Lease(id, ttlMs, ended.signal, () => this.#revoke(held, `lease ${id} was revoked`))
@@ -263,6 +283,10 @@ export class LeaseHolder {
       this.#wakeAt(held.renewAt)
     }
   }
+}
+
+function heldLease(id: bigint, ttlMs: number, sentAt: number): HeldLease {
+  return { id, ttlMs, ended: new AbortController(), sentAt, renewAt: sentAt + ttlMs * RENEW_FRACTION }
 }
 
 /** The cause of a lease's loss, when no renewal has succeeded in time. */

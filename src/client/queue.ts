@@ -10,8 +10,6 @@ import {
 import {
   type Bytes,
   type CallOptions,
-  type CasCondition,
-  type CasOptions,
   checkOptions,
   checkTimeout,
   type ReadOptions,
@@ -24,11 +22,12 @@ import { anyOf } from './abort-signals.ts'
 import { withDeadline } from './deadline.ts'
 import type { Reporter } from './monitoring/reporter.ts'
 import { abortedBy, Backoff, isOutage, retryRead } from './retry.ts'
-import { pause, type Runtime } from './runtime.ts'
-import type { CasResult, Entry } from './results.ts'
+import { pause } from './runtime.ts'
+import type { Entry } from './results.ts'
 import type { Lease } from './leases.ts'
 import { TOKEN_WAIT, type Watch, type WatchOptions } from './watch.ts'
 import type { Range, Scan, ScanOptions } from './scan.ts'
+import { discard, join, type JoinDeps, type Place } from './join.ts'
 
 /** The default TTL of a lock's lease, in milliseconds. */
 export const DEFAULT_TTL_MS = 10_000
@@ -92,7 +91,6 @@ const LEADER_OPTIONS = new Set(['timeoutMs', 'signal', 'consistency'])
 
 /** The client methods that a queue uses. */
 export interface QueueClient {
-  cas(key: Bytes, condition: CasCondition, newValue: Value, options?: CasOptions): Promise<CasResult>
   read(
     keys: readonly Bytes[],
     options?: ReadOptions,
@@ -102,13 +100,10 @@ export interface QueueClient {
 }
 
 /** The dependencies of a waiter, besides the client's public methods. */
-export interface QueueDeps {
+export interface QueueDeps extends JoinDeps {
   readonly kind: 'lock' | 'election'
-  readonly runtime: Runtime
   readonly reporter: Reporter
   readonly isClosed: () => boolean
-  /** Grants a lease that names this process as its owner. The key and its value stay as etcd's clients expect. */
-  readonly grant: (options: { readonly ttlMs: number } & CallOptions) => Promise<Lease>
   readonly ownerOf: (
     lease: string,
     timeoutMs: number,
@@ -182,6 +177,7 @@ export function checkQueueOptions({
  * outlasts any outage. Before that, it fails like any other call, because the endpoints may be wrong.
  *
  * @param since if the cluster has already responded to this caller, the time from which `waitMs` counts
+ * @param joined the caller's place, if it already has one
  */
 export async function reachFront(
   client: QueueClient,
@@ -190,6 +186,7 @@ export async function reachFront(
   value: Value,
   options: LockOptions,
   since?: number,
+  joined?: Place,
 ): Promise<AcquiredTurn> {
   const { ttlMs = DEFAULT_TTL_MS, permits = 1, waitMs, timeoutMs, stopSignal } = options
   const { kind, reporter, runtime } = deps
@@ -204,8 +201,8 @@ export async function reachFront(
   let hasResponded = since !== undefined
   let unusedLeases = 0
   const wait = { permits, signal, limit: waitLimit.signal, onRead: () => void (unusedLeases = 0) }
-  const grant: QueueDeps['grant'] = async (terms) => {
-    const lease = await deps.grant(terms)
+  const grant: QueueDeps['grant'] = async (id, terms) => {
+    const lease = await deps.grant(id, terms)
     hasResponded = true
     return lease
   }
@@ -215,7 +212,10 @@ export async function reachFront(
       try {
         // The first try is made even with a `waitMs` of 0.
         const joining = lastError === undefined ? signal : anyOf(signal, waitLimit.signal)
-        const place = await join(client, grant, name, value, { ttlMs, timeoutMs, signal: joining })
+        const terms = { ttlMs, timeoutMs, signal: joining }
+        const place =
+          (lastError === undefined ? joined : undefined) ??
+          (await join({ ...deps, grant }, { name, value, permits }, terms))
         hasJoined = true
         unusedLeases++
         const outcome = await waitInPlace(client, deps, name, place, wait)
@@ -238,9 +238,6 @@ export async function reachFront(
   }
 }
 
-/** A waiter's own place in a queue. */
-type Place = Pick<AcquiredTurn, 'key' | 'lease' | 'token'>
-
 interface Wait {
   readonly permits: number
   readonly signal: AbortSignal
@@ -255,18 +252,17 @@ async function waitInPlace(
   client: QueueClient,
   deps: QueueDeps,
   name: string,
-  { key, lease, token }: Place,
+  { key, lease, token, isAdmitted }: Place,
   wait: Wait,
 ): Promise<{ revision: number } | { loss: unknown }> {
   const { permits } = wait
   const signal = anyOf(wait.signal, lease.signal)
+  if (isAdmitted && !signal.aborted) return { revision: token }
   const waitSignal = anyOf(signal, wait.limit)
   const read = ({ limit, ...span }: QueueQuery): Promise<QueuePage<Entry>> => {
     const options = { keysOnly: deps.kind !== 'lock', limit: limit || undefined, signal }
     return retryRead(() => collect(deps.scanCreated(`${name}/`, span, options)), wait.limit)
   }
-  // Do not make the caller wait for this: the cluster may be unreachable.
-  const leave = (): void => void lease.revoke().catch(() => {})
   try {
     for (;;) {
       const { own, ahead, revision } = await findNeighbors(
@@ -294,7 +290,7 @@ async function waitInPlace(
     }
   } catch (error) {
     const loss: unknown = lease.signal.reason
-    leave()
+    discard([lease])
     if (loss !== undefined) return { loss }
     if (!(error instanceof LockedError)) throw error
     const call = { timeoutMs: HOLDER_TIMEOUT_MS, signal: wait.signal }
@@ -304,7 +300,7 @@ async function waitInPlace(
     const others = permits > 1 ? `, the first of up to ${permits} holders` : ''
     throw holder === undefined ? error : lockedError(deps.kind, name, holder + others)
   }
-  leave()
+  discard([lease])
   return { loss: keyGoneError(key) }
 }
 
@@ -348,33 +344,6 @@ async function describeHolder(
   if (owner === undefined) return `lease ${first.lease}`
   // The host name is another client's text, and messages end up in logs.
   return `${owner.host.replace(/\p{C}/gu, '?')} (pid ${owner.pid})`
-}
-
-/** Joins the back of a queue. */
-async function join(
-  client: QueueClient,
-  grant: QueueDeps['grant'],
-  name: string,
-  value: Value,
-  { ttlMs, ...call }: { readonly ttlMs: number } & CallOptions,
-): Promise<Place> {
-  for (;;) {
-    const lease = await grant({ ttlMs, ...call })
-    const key = `${name}/${BigInt(lease.id).toString(16)}`
-    let hasJoined = false
-    try {
-      const options = { leaseId: lease.id, ...call }
-      const { succeeded, revision } = await client.cas(key, { absent: true }, value, options)
-      hasJoined = succeeded
-      // Otherwise, unrelated data happens to use this key and must not be overwritten. A new lease gives a new key.
-      if (succeeded) return { key, lease, token: revision }
-    } catch (error) {
-      // The lease has expired while the write waited out an outage or a rate limit.
-      if (!(error instanceof InvalidArgumentError && error.reason === 'LEASE_NOT_FOUND')) throw error
-    } finally {
-      if (!hasJoined) void lease.revoke().catch(() => {})
-    }
-  }
 }
 
 /** Returns the entry of the first waiter in a queue, or undefined if the queue is empty. */

@@ -59,6 +59,9 @@ export interface JobAttempt {
   readonly lastFailure?: JobFailure | undefined
 }
 
+/** The token in details that were written together with the lock's key. It stands for their own revision. */
+export const TOKEN_IS_REVISION = 0
+
 /** The value of the details key. */
 export interface JobDetails extends JobAttempt {
   readonly state: 'running' | 'done' | 'failed'
@@ -138,7 +141,8 @@ export async function jobAt(key: string, prefix: string, read: JobReader): Promi
     [recordKey(id), detailsKey(id)].filter((each) => each.startsWith(prefix)),
   )
   const token = record && tokenIn(record.value)
-  const details = stored && detailsIn(stored.value)
+  let details = stored && detailsIn(stored.value)
+  if (details?.token === TOKEN_IS_REVISION) details = { ...details, token: stored!.modRevision }
   if (token !== undefined) {
     if (key !== recordKey(id)) return undefined
     const attempt = details?.token === token ? attemptOf(details, details.lastFailure) : undefined

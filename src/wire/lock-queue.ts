@@ -32,7 +32,7 @@ export async function findNeighbors<Entry extends { readonly createRevision: num
   isWaiter: (entry: Entry) => boolean,
   count = 1,
 ): Promise<{ own: Entry[]; ahead: Entry[]; revision: number }> {
-  let query: QueueQuery = { minCreateRevision: 0, maxCreateRevision: token, limit: FIRST_SPAN }
+  let query: QueueQuery = { minCreateRevision: 0, maxCreateRevision: token, limit: FIRST_SPAN + count - 1 }
   for (let span = FIRST_SPAN; ; span *= 8) {
     const { entries, revision } = await read(query)
     const waiters = entries.filter(isWaiter).sort((a, b) => a.createRevision - b.createRevision)

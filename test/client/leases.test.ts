@@ -187,7 +187,6 @@ describe('a lock', () => {
     serveLeases(warm.n1)
     const giveUp = new AbortController()
     const lock = new Outcome(warm.client.lock('name', { signal: giveUp.signal }))
-    await warm.clock.advance(3)
     for (const node of warm.cluster.members) node.silent = true
     await warm.clock.advance(1000)
     assert.equal(lock.settled, false)

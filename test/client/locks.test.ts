@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { after, before, describe, it } from 'node:test'
 import { BalsaClient } from '../../src/index.ts'
 import { startLiveNode, type LiveNode } from '../support/live-cluster.ts'
+import { depsOf } from '../../src/client/client.ts'
 
 describe('a lock', () => {
   let one: LiveNode
@@ -18,7 +19,6 @@ describe('a lock', () => {
   })
 
   it('ignores other keys under its name, and does not change them', async () => {
-    // Some are named like future queue keys, which use their lease IDs.
     const data = Array.from({ length: 64 }, (_, i) => [`report/${i.toString(16)}`, `${i}`] as const)
     await client.putMany(data)
     const lease = await client.lease({ ttlMs: 10_000 })
@@ -42,15 +42,41 @@ describe('a lock', () => {
     if (!first.signal.aborted) await once(first.signal, 'abort')
   })
 
-  it('takes a new lease if the first ends before its key is written', async (t) => {
-    const cas = client.cas.bind(client)
-    const spy = t.mock.method(client, 'cas')
-    spy.mock.mockImplementationOnce(async (key, expected, value, options) => {
-      await client.revokeLease(options!.leaseId!)
-      return cas(key, expected, value, options)
+  for (const isRevoked of [false, true])
+    it(`joins again if its lease is granted late${isRevoked ? ', and has ended by then' : ''}`, async (t) => {
+      const { leases } = depsOf(client)
+      const grant = leases.grantAs.bind(leases)
+      const spy = t.mock.method(leases, 'grantAs')
+      spy.mock.mockImplementationOnce(async (...args) => {
+        await client.get('late')
+        const lease = await grant(...args)
+        if (isRevoked) await client.revokeLease(lease.id)
+        return lease
+      })
+      await using lock = await client.lock('late')
+      assert.deepEqual([spy.mock.callCount(), lock.signal.aborted], [isRevoked ? 2 : 1, false])
     })
-    await using lock = await client.lock('late')
-    assert.deepEqual([spy.mock.callCount(), lock.signal.aborted], [2, false])
+
+  it('finds a holder behind many other keys', async () => {
+    await client.putMany(Array.from({ length: 20 }, (_, i) => [`hidden/0${i}`, ''] as const))
+    await using _holder = await client.lock('hidden')
+    await assert.rejects(client.lock('hidden', { waitMs: 0 }), { code: 'LOCKED' })
+  })
+
+  it('grants a permit despite large values under its name', async () => {
+    await client.put('large/data', 'x'.repeat(100_000))
+    assert.equal(await client.lock('large', () => 7, { permits: 2 }), 7)
+  })
+
+  it('does not overwrite data that has the key of its lease', async (t) => {
+    const { leases } = depsOf(client)
+    const grant = leases.grantAs.bind(leases)
+    t.mock.method(leases, 'grantAs').mock.mockImplementationOnce((id, terms) => {
+      void client.put(`taken/${id.toString(16)}`, 'data')
+      return grant(id, terms)
+    })
+    await client.lock('taken', () => {})
+    assert.equal((await client.scan({ prefix: 'taken/' }).toArray())[0]?.text(), 'data')
   })
 
   it('fails with LOCKED after waitMs, and leaves the queue', async () => {

@@ -44,10 +44,12 @@ describe('runOnce', () => {
     assert.deepEqual(others, [{ ran: false }, { ran: false }])
     assert.equal((await client.get('one/done'))?.text(), `${ran!.result}`)
     assert.deepEqual(await client.runOnce('one', mustNotRun), { ran: false })
-    assert.deepEqual(
-      (await client.leases()).map(({ ttlMs }) => ttlMs),
-      [86_400_000],
-    )
+    await until('one lease', async () => (await client.leases()).length === 1)
+    assert.equal((await client.leases())[0]!.ttlMs, 86_401_000)
+  })
+
+  it("lists a first attempt with its lock's token", async () => {
+    await client.runOnce('first', async ({ token }) => assert.equal((await jobs('first'))[0]!.token, token))
   })
 
   it('notes the code of a failure that has no message', async () => {

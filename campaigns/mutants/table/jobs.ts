@@ -1,4 +1,4 @@
-import { type Mutant, swarm } from '../mutant.ts'
+import { type Mutant, swarm, tests } from '../mutant.ts'
 
 /** Bugs in the library's jobs, locks and mirrors. */
 export const JOBS: readonly Mutant[] = [
@@ -13,7 +13,11 @@ export const JOBS: readonly Mutant[] = [
     mistake:
       "The record does not take the place of the lock's key, so a quota refuses it after the job has run",
     edits: [
-      { file: 'src/client/jobs/attempt.ts', find: '{ delete: idLock.key }', replace: '{ get: idLock.key }' },
+      {
+        file: 'src/wire/job-transactions.ts',
+        find: '...releaseTransaction(lock)',
+        replace: '...releaseTransaction(lock), then: []',
+      },
     ],
     caughtBy: swarm('jobs', 'quotas'),
   },
@@ -34,9 +38,9 @@ export const JOBS: readonly Mutant[] = [
     mistake: 'A job that is to be remembered forever is forgotten after a day',
     edits: [
       {
-        file: 'src/client/jobs/once.ts',
-        find: 'new Attempt(attemptDeps, id, rememberMs, locks)',
-        replace: 'new Attempt(attemptDeps, id, Math.min(rememberMs, DEFAULT_REMEMBER_MS), locks)',
+        file: 'src/client/jobs/keys.ts',
+        find: 'namespace.key(detailsKey(id)), rememberMs',
+        replace: 'namespace.key(detailsKey(id)), rememberMs: Math.min(rememberMs, 86_400_000)',
       },
     ],
     caughtBy: swarm('jobs'),
@@ -56,7 +60,7 @@ export const JOBS: readonly Mutant[] = [
   {
     name: 'jobs-foreign-value-overwritten',
     mistake: 'The record replaces a value that was written to ID/done while the job ran',
-    edits: [{ file: 'src/client/jobs/attempt.ts', find: '[{ key, exists: false }]', replace: '[]' }],
+    edits: [{ file: 'src/wire/job-transactions.ts', find: '[hasNoRecord(job)]', replace: '[]' }],
     caughtBy: swarm('jobs'),
   },
   {
@@ -124,6 +128,60 @@ export const JOBS: readonly Mutant[] = [
       },
     ],
     caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'locks-partial-preview-trusted',
+    mistake: 'A lock counts as free although its holder is beyond the keys that the join has read',
+    edits: [{ file: 'src/wire/lock-transactions.ts', find: ' || preview.rest?.more === true', replace: '' }],
+    caughtBy: tests('client/locks'),
+  },
+  {
+    name: 'locks-late-grant-trusted',
+    mistake: 'A lock is granted by a response that arrives after its lease has expired',
+    edits: [
+      {
+        file: 'src/client/leases.ts',
+        find: 'this.#clock.now() >= held.renewAt',
+        replace: 'held.renewAt < 0',
+      },
+    ],
+    caughtBy: tests('campaigns/sim/round-trips'),
+  },
+  {
+    name: 'locks-unanswered-join-kept',
+    mistake: 'A caller that gives up leaves the key of a join that has had no response',
+    edits: [
+      {
+        file: 'src/client/leases.ts',
+        find: 'if (error.outcomeUnknown)',
+        replace: 'if (error.outcomeUnknown && ttlMs < 0)',
+      },
+    ],
+    caughtBy: tests('campaigns/sim/round-trips'),
+  },
+  {
+    name: 'jobs-claim-ignores-named-lock',
+    mistake: 'A new job starts although its named lock is held',
+    edits: [
+      {
+        file: 'src/wire/job-transactions.ts',
+        find: 'locks.map(queueOf)',
+        replace: 'locks.slice(0, 1).map(queueOf)',
+      },
+    ],
+    caughtBy: tests('client/once'),
+  },
+  {
+    name: 'jobs-remembered-from-start',
+    mistake: 'The retention of a record includes the time of its task',
+    edits: [
+      {
+        file: 'src/wire/job-transactions.ts',
+        find: 'rememberMs + spareMsOf(rememberMs)',
+        replace: 'rememberMs',
+      },
+    ],
+    caughtBy: tests('campaigns/sim/round-trips'),
   },
   {
     name: 'jobs-mirror-keeps-deleted-keys',

@@ -50,8 +50,11 @@ export async function forgetJob(
   checkJobId(id)
   const call = checkOptions(options, CALL_OPTIONS) ?? {}
   for (;;) {
-    const [record] = (await client.read([recordKey(id)], call)).entries
-    const details = await readDetails(client, id, call)
+    const [{ entries }, details] = await Promise.all([
+      client.read([recordKey(id)], call),
+      readDetails(client, id, call),
+    ])
+    const [record] = entries
     // Its details hold the room for its record.
     if (!isRecord(id, record) && (await firstInQueue(client, id, call)) !== undefined)
       throw new LockedError(`job ${JSON.stringify(id)} is running; stop it or wait for its end`)

@@ -1,17 +1,28 @@
 import { inspect } from 'node:util'
 import { timeOfDay, type Timer } from '../../clock.ts'
 import { BalsaError, isRateLimited, ResourceExhaustedError } from '../../errors.ts'
-import { detailsIn, detailsKey, type JobDetails, lastFailureOf, recordKey } from '../../wire/job-record.ts'
+import { detailsIn, detailsKey, type JobDetails, lastFailureOf } from '../../wire/job-record.ts'
 import type { CallOptions } from '../arguments.ts'
 import type { Lock } from '../locks.ts'
 import { keyGoneError } from '../queue.ts'
 import type { Reporter } from '../monitoring/reporter.ts'
-import type { Requests } from '../requests.ts'
-import type { Entry } from '../results.ts'
 import { abortedBy, isOutage, retryOutages } from '../retry.ts'
 import type { Runtime } from '../runtime.ts'
-import type { If, Operation, ResultsByKind } from '../transaction.ts'
-import { isDone, isRecord, type JobClient, readDetails } from './keys.ts'
+import { isDone, isRecord, type JobClient, readDetails, storedJob } from './keys.ts'
+import { type StoreDeps, transact } from '../join.ts'
+import type { KeyEntry } from '../../wire/types.ts'
+import type { Branch, Holder } from '../../wire/lock-transactions.ts'
+import {
+  detailsEntryIn,
+  existingRecordIn,
+  failureTransaction,
+  type FinalDetails,
+  heldIn,
+  recordTransaction,
+  spareMsOf,
+  startTransaction,
+  type StoredJob,
+} from '../../wire/job-transactions.ts'
 
 /** Of a failure's message, this many characters are kept. */
 const MAX_MESSAGE_LENGTH = 200
@@ -21,43 +32,58 @@ const REPORT_TIMEOUT_MS = 2000
 
 const MIN_RENEWAL_INTERVAL_MS = 500
 
-export interface AttemptDeps {
+export interface AttemptDeps extends StoreDeps {
   readonly client: JobClient
-  readonly requests: Requests
   readonly runtime: Runtime
   readonly reporter: Reporter
   /** For each request that records the job. */
   readonly timeoutMs: number
 }
 
+type StoredDetails = Pick<KeyEntry, 'value' | 'modRevision'>
+
 /** Writes the keys of a job for one attempt, by a caller that holds its locks. */
 export class Attempt {
   readonly #deps: AttemptDeps
   readonly #id: string
-  readonly #rememberMs: number
+  readonly #job: StoredJob
   readonly #locks: readonly Lock[]
-  /** The lock that the task gets. */
-  readonly #lock: Lock
+  readonly #holders: readonly Holder[]
+  /** The token that the task gets. */
+  readonly #token: number
   /** The details as written at the start. Undefined if the job runs without them. */
-  #stored: Entry | undefined
+  #stored: KeyEntry | undefined
+  /** A time before the grant of their lease. */
+  #storedAt = 0
   #startedAt = 0
 
   /** @param locks the id's, and then the named one, if any */
   constructor(deps: AttemptDeps, id: string, rememberMs: number, locks: readonly Lock[]) {
     this.#deps = deps
     this.#id = id
-    this.#rememberMs = rememberMs
+    this.#job = storedJob(deps.namespace, id, rememberMs)
     this.#locks = locks
-    this.#lock = locks.at(-1)!
+    this.#holders = locks.map((lock) => lock.holderIn(deps.namespace))
+    this.#token = locks.at(-1)!.token
+  }
+
+  /** Replaces `start` if the details were written together with the locks' keys, in a request sent after `sentAt`. */
+  adopt(stored: KeyEntry, sentAt: number): void {
+    this.#stored = stored
+    this.#storedAt = sentAt
+    this.#startedAt = this.#deps.runtime.clock.now()
   }
 
   /**
    * Resolves to false if the job is done. Otherwise, writes its details. The record will share their lease, so a cluster
    * that is out of leases, disk space or memory refuses the job now, and not after it has run.
+   *
+   * @param known the present details, if the caller has seen them and no record while it held the locks
    */
-  async start(signal: AbortSignal): Promise<boolean> {
+  async start(signal: AbortSignal, known?: StoredDetails): Promise<boolean> {
     const { client, runtime } = this.#deps
     const start = async (): Promise<boolean> => {
+      if (known !== undefined && (await this.#replaceDetails(known, signal))) return true
       for (;;) {
         const [done, previous] = await Promise.all([
           isDone(client, this.#id, { signal }),
@@ -75,8 +101,8 @@ export class Attempt {
   }
 
   /** Resolves to false if a key has changed since it was read. */
-  async #replaceDetails(previous: Entry | undefined, signal: AbortSignal): Promise<boolean> {
-    const { client, reporter } = this.#deps
+  async #replaceDetails(previous: StoredDetails | undefined, signal: AbortSignal): Promise<boolean> {
+    const { reporter, runtime } = this.#deps
     const key = detailsKey(this.#id)
     const earlier = previous && detailsIn(previous.value)
     if (previous !== undefined && earlier === undefined) {
@@ -87,23 +113,17 @@ export class Attempt {
       )
       return true
     }
-    const conditions = [
-      ...this.#locks.flatMap(whileHeld),
-      { key: recordKey(this.#id), exists: false },
-      { key, modRevision: previous?.modRevision ?? 0 },
-    ]
+    const { lease } = this.#holders[0]!
     // After an unknown outcome, the details may already be this attempt's.
-    const details = earlier?.lock === this.#lockLease ? earlier : this.#detailsAfter(earlier)
+    const details =
+      earlier?.lock === lease.toString(16) ? earlier : newDetails(runtime, this.#token, lease, earlier)
+    const transaction = startTransaction(this.#job, this.#holders, details, previous?.modRevision ?? 0)
     try {
-      const then = [this.#putExpiring(details), { get: key }]
-      const { succeeded, results } = await client.transaction(
-        { if: conditions, then, else: this.#getLocks() },
-        { signal },
-      )
-      const entries = entriesOf(results)
-      if (succeeded) this.#stored = entries[1]
-      else this.#checkLocks(entries)
-      return succeeded
+      this.#storedAt = runtime.clock.now()
+      const outcome = await transact(this.#deps, transaction, { signal })
+      if (outcome.succeeded) this.#stored = detailsEntryIn(outcome)
+      else for (const lock of this.#missingLocks(outcome)) lock.lose(keyGoneError(lock.key))
+      return outcome.succeeded
     } catch (err) {
       if (!refusesOnlyDetails(err)) throw limitBehind(err) ?? err
       reporter.log('warn', { job: this.#id, err }, 'running a job without details, because they were refused')
@@ -111,31 +131,16 @@ export class Attempt {
     }
   }
 
-  #detailsAfter(earlier: JobDetails | undefined): JobDetails {
-    const { clock, process } = this.#deps.runtime
-    // If it is done but has no record, the job was forgotten.
-    const unfinished = earlier?.state === 'done' ? undefined : earlier
-    return {
-      state: 'running',
-      token: this.#lock.token,
-      lock: this.#lockLease,
-      attempts: (unfinished?.attempts ?? 0) + 1,
-      ...(process?.() ?? { host: '', pid: 0 }),
-      startedAtMs: Math.round(timeOfDay(clock)),
-      lastFailure: unfinished && lastFailureOf(unfinished),
-    }
-  }
-
   /** Keeps the details from expiring under a task that runs for longer than `rememberMs`. */
   keepDetails(): Timer {
     const { requests, runtime, timeoutMs } = this.#deps
     const lease = this.#stored?.lease
-    if (lease === undefined) return { cancel() {} }
-    const intervalMs = Math.max(this.#rememberMs / 3, MIN_RENEWAL_INTERVAL_MS)
+    if (!lease) return { cancel() {} }
+    const intervalMs = Math.max(this.#job.rememberMs / 3, MIN_RENEWAL_INTERVAL_MS)
     const ignore = (): void => {}
     const renew = (): void => {
       if (!this.#locks[0]!.hasLease) return
-      requests.queryLeases({ leases: [BigInt(lease)], renew: true, keys: false }, timeoutMs, ignore, ignore)
+      requests.queryLeases({ leases: [lease], renew: true, keys: false }, timeoutMs, ignore, ignore)
       timer = runtime.clock.after(intervalMs, renew)
     }
     let timer = runtime.clock.after(intervalMs, renew)
@@ -144,14 +149,13 @@ export class Attempt {
 
   /** Notes in the details why the attempt did not finish the job. Never rejects: the caller needs the original error. */
   async reportFailure(error: unknown): Promise<void> {
-    const { client, reporter } = this.#deps
+    const { reporter } = this.#deps
     const details = this.#finalDetails('failed')
     if (details === undefined) return
     const write = (value: JobDetails): Promise<unknown> =>
-      client.transaction(
-        { if: this.#whileOwnDetails(), then: [this.#putExpiring(value)] },
-        { timeoutMs: REPORT_TIMEOUT_MS },
-      )
+      transact(this.#deps, failureTransaction(this.#job, this.#asFinal(value)), {
+        timeoutMs: REPORT_TIMEOUT_MS,
+      })
     try {
       const text = failureText(error)
       const { host, startedAtMs } = details
@@ -177,10 +181,12 @@ export class Attempt {
     const finishedAt = runtime.clock.now()
     let details = this.#finalDetails('done')
     let leaseId = this.#stored?.lease
-    for (;;) {
+    const hasSpareTime =
+      leaseId !== undefined && finishedAt - this.#storedAt < spareMsOf(this.#job.rememberMs)
+    for (let isFresh = hasSpareTime; ; isFresh = false) {
       try {
         // A very short lease may expire on the way, so each retry gets a longer one.
-        leaseId = await this.#freshLease(leaseId, Math.floor(runtime.clock.now() - finishedAt))
+        if (!isFresh) leaseId = await this.#freshLease(leaseId, Math.floor(runtime.clock.now() - finishedAt))
         return await this.#writeRecord(leaseId, details, { timeoutMs })
       } catch (error) {
         if (!(error instanceof BalsaError)) throw error
@@ -193,20 +199,20 @@ export class Attempt {
   }
 
   /** Renews a lease, or grants one if there is none. Like a lock's, it can then come from the cluster's reserve. */
-  async #freshLease(leaseId: string | undefined, extraMs: number): Promise<string | undefined> {
+  async #freshLease(leaseId: bigint | undefined, extraMs: number): Promise<bigint | undefined> {
     const { requests, timeoutMs } = this.#deps
-    if (this.#rememberMs === Infinity) return undefined
+    if (this.#job.rememberMs === Infinity) return undefined
     return new Promise((resolve, reject) => {
       if (leaseId === undefined) {
-        const ttlMs = Math.min(this.#rememberMs + extraMs, Number.MAX_SAFE_INTEGER)
+        const ttlMs = Math.min(this.#job.rememberMs + extraMs, Number.MAX_SAFE_INTEGER)
         requests.write(
           { type: 'grantLease', lease: 0n, ttlMs },
           { timeoutMs },
-          ({ lease }) => resolve(`${lease}`),
+          ({ lease }) => resolve(lease),
           reject,
         )
       } else {
-        const query = { leases: [BigInt(leaseId)], renew: true, keys: false }
+        const query = { leases: [leaseId], renew: true, keys: false }
         requests.queryLeases(
           query,
           timeoutMs,
@@ -217,57 +223,38 @@ export class Attempt {
     })
   }
 
-  /** The record replaces the key of the id's lock, which is at least as large, so no quota can refuse it. */
   async #writeRecord(
-    leaseId: string | undefined,
+    leaseId: bigint | undefined,
     details: JobDetails | undefined,
     call: CallOptions,
   ): Promise<BalsaError | undefined> {
-    const key = recordKey(this.#id)
-    const idLock = this.#locks[0]!
-    const reads = [{ get: key }, ...this.#getLocks()]
-    const writes: Operation[] = [
-      { put: key, value: `${this.#lock.token}`, leaseId },
-      { transaction: { if: whileHeld(idLock), then: [{ delete: idLock.key }] } },
-    ]
-    if (details !== undefined) {
-      const then = [{ put: detailsKey(this.#id), value: { json: details }, leaseId }]
-      writes.push({ transaction: { if: this.#whileOwnDetails(), then } })
-    }
-    const body = { if: [{ key, exists: false }], then: [...reads, ...writes], else: reads }
-    const [existing, ...lockEntries] = entriesOf((await this.#deps.client.transaction(body, call)).results)
+    const transaction = recordTransaction(
+      this.#job,
+      this.#holders,
+      leaseId,
+      details && this.#asFinal(details),
+    )
+    const outcome = await transact(this.#deps, transaction, call)
     // Throws if the application has taken the key in the meantime.
-    isRecord(this.#id, existing)
-    const lost = this.#locks.find((lock, i) => !lock.wasReleased && !lock.isHeldIn(lockEntries[i]))
-    return lost && (lost.loss ?? keyGoneError(lost.key))
+    isRecord(this.#id, existingRecordIn(outcome))
+    const lost = this.#missingLocks(outcome).find((lock) => !lock.wasReleased)
+    if (lost !== undefined) return lost.loss ?? keyGoneError(lost.key)
+    if (outcome.succeeded) for (const lock of this.#locks) lock.markVacated()
+    return undefined
   }
 
-  get #lockLease(): string {
-    return BigInt(this.#locks[0]!.leaseId).toString(16)
+  #missingLocks(outcome: Branch): Lock[] {
+    const isHeld = heldIn(this.#holders, outcome)
+    return this.#locks.filter((_, i) => !isHeld[i])
   }
 
-  #getLocks(): Operation[] {
-    return this.#locks.map(({ key }) => ({ get: key }))
-  }
-
-  #checkLocks(entries: readonly (Entry | undefined)[]): void {
-    for (const [i, lock] of this.#locks.entries())
-      if (!lock.isHeldIn(entries[i])) lock.lose(keyGoneError(lock.key))
-  }
-
-  #putExpiring(details: JobDetails): Operation {
-    const ttlMs = this.#rememberMs === Infinity ? undefined : this.#rememberMs
-    return { put: detailsKey(this.#id), value: { json: details }, ttlMs }
-  }
-
-  /** Holds unless another attempt has started, even if the details have expired. */
-  #whileOwnDetails(): If[] {
-    return [{ key: detailsKey(this.#id), modRevision: this.#stored!.modRevision + 1, is: '<' }]
+  #asFinal(details: JobDetails): FinalDetails {
+    return { details, startRevision: this.#stored!.modRevision }
   }
 
   #finalDetails(state: JobDetails['state']): JobDetails | undefined {
     const durationMs = Math.round(this.#deps.runtime.clock.now() - this.#startedAt)
-    return this.#stored && { ...detailsIn(this.#stored.value)!, state, durationMs }
+    return this.#stored && { ...detailsIn(this.#stored.value)!, token: this.#token, state, durationMs }
   }
 }
 
@@ -278,16 +265,24 @@ function failureText(error: unknown): string {
   return `${message || (code ?? name)}`
 }
 
-function whileHeld({ key, token, leaseId }: Lock): If[] {
-  return [
-    { key, createRevision: token },
-    { key, leaseId },
-  ]
-}
-
-/** The entry of each `get` among the results of a transaction. */
-function entriesOf(results: readonly object[]): (Entry | undefined)[] {
-  return results.map((result: ResultsByKind['get']) => result.entry)
+/** The details of an attempt that starts now, and holds the id's lock with `lease`. */
+export function newDetails(
+  { clock, process }: Runtime,
+  token: number,
+  lease: bigint,
+  earlier: JobDetails | undefined,
+): JobDetails {
+  // If it is done but has no record, the job was forgotten.
+  const unfinished = earlier?.state === 'done' ? undefined : earlier
+  return {
+    state: 'running',
+    token,
+    lock: lease.toString(16),
+    attempts: (unfinished?.attempts ?? 0) + 1,
+    ...(process?.() ?? { host: '', pid: 0 }),
+    startedAtMs: Math.round(timeOfDay(clock)),
+    lastFailure: unfinished && lastFailureOf(unfinished),
+  }
 }
 
 /**
@@ -307,7 +302,7 @@ function refusesOnlyDetails(error: unknown): boolean {
 }
 
 /** The refusal that a write got until its timeout, as at the lease limit. That is no outage to wait out. */
-function limitBehind(error: unknown): BalsaError | undefined {
+export function limitBehind(error: unknown): BalsaError | undefined {
   const { cause } = error as Error
   return cause instanceof ResourceExhaustedError && !isRateLimited(cause) ? cause : undefined
 }

@@ -4,6 +4,8 @@ import type { CallOptions } from '../arguments.ts'
 import type { QueueClient } from '../queue.ts'
 import type { Entry } from '../results.ts'
 import type { TransactionBody, TransactionResult } from '../transaction.ts'
+import type { Namespace } from '../namespace.ts'
+import type { StoredJob } from '../../wire/job-transactions.ts'
 
 /** The client methods that jobs use. */
 export interface JobClient extends QueueClient {
@@ -14,8 +16,12 @@ export function checkJobId(id: string): void {
   if (typeof id !== 'string' || id === '') throw new InvalidArgumentError('the id must be a non-empty string')
 }
 
+export function storedJob(namespace: Namespace, id: string, rememberMs: number): StoredJob {
+  return { recordKey: namespace.key(recordKey(id)), detailsKey: namespace.key(detailsKey(id)), rememberMs }
+}
+
 /** False if the record's key does not exist. Throws InvalidArgumentError if it holds anything but a record. */
-export function isRecord(id: string, entry: Entry | undefined): boolean {
+export function isRecord(id: string, entry: { readonly value: Uint8Array } | undefined): boolean {
   if (entry === undefined) return false
   if (tokenIn(entry.value) !== undefined) return true
   throw new InvalidArgumentError(

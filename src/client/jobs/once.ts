@@ -8,6 +8,9 @@ import { checkQueueOptions, DEFAULT_TTL_MS, type LockOptions, type QueueDeps, re
 import { retryOutages } from '../retry.ts'
 import { Attempt, type AttemptDeps } from './attempt.ts'
 import { checkJobId, isDone, type JobClient } from './keys.ts'
+import { NO_PROGRESS, openJob } from './opening.ts'
+import type { Place } from '../join.ts'
+import { JOB_LOCK_VALUE } from '../../wire/job-transactions.ts'
 
 export interface OnceOptions extends Omit<LockOptions, 'permits'> {
   /**
@@ -37,9 +40,6 @@ const ONCE_OPTIONS = new Set<string>([
 ] satisfies (keyof OnceOptions)[])
 
 const DEFAULT_REMEMBER_MS = 24 * 3_600_000
-
-/** The value of the id's lock. It reserves the bytes of the record: "done", and a token of up to 16 digits. */
-const LOCK_VALUE = 'job'.padEnd(20)
 
 /** @internal */
 export interface OnceDeps {
@@ -89,33 +89,32 @@ function checkOnceOptions(id: string, given: OnceOptions | undefined): OnceOptio
 /** Resolves to undefined if the job is done. Starts over if a lock is lost before the task can start. */
 async function claimJob(deps: OnceDeps, id: string, options: OnceOptions): Promise<Claim | undefined> {
   const { client, queue } = deps
-  const { rememberMs = DEFAULT_REMEMBER_MS, ttlMs = DEFAULT_TTL_MS, signal, stopSignal, timeoutMs } = options
-  const checked = new AbortController()
-  try {
-    const call = { signal: anyOf(signal, stopSignal, checked.signal), timeoutMs }
-    if (await isDone(client, id, call)) return undefined
-  } finally {
-    checked.abort()
-  }
+  const { rememberMs = DEFAULT_REMEMBER_MS, ttlMs = DEFAULT_TTL_MS, signal, stopSignal } = options
   const since = queue.runtime.clock.now()
-  const acquire = async (name: string, value: string, outer?: Lock): Promise<Lock> =>
-    new Lock(
-      await reachFront(
-        client,
-        queue,
-        name,
-        value,
-        { ...options, stopSignal: outer?.signal ?? stopSignal },
-        since,
-      ),
-    )
+  let opening = await openJob(client, queue, id, { ...options, rememberMs, ttlMs })
+  if (opening === undefined) return undefined
+  const acquire = async (name: string, value: string, stop?: AbortSignal, place?: Place): Promise<Lock> =>
+    new Lock(await reachFront(client, queue, name, value, { ...options, stopSignal: stop }, since, place))
   // Only a retry within one request gets the original response, so a request must last as long as the lock can.
   const attemptDeps = {
     ...deps.attempt,
     timeoutMs: Math.min(Math.max(deps.attempt.timeoutMs, ttlMs), MAX_TIMEOUT_MS),
   }
-  for (;;) {
-    const idLock = await acquire(id, LOCK_VALUE)
+  const attemptWith = (locks: readonly Lock[]): Attempt => new Attempt(attemptDeps, id, rememberMs, locks)
+  if (opening.started !== undefined) {
+    const locks = locksAt(client, opening.places, stopSignal)
+    if (signal?.aborted !== true && !locks.at(-1)!.signal.aborted) {
+      const attempt = attemptWith(locks)
+      attempt.adopt(opening.started, since)
+      return { locks, attempt }
+    }
+    for (const lock of locks) void lock[Symbol.asyncDispose]()
+    opening = NO_PROGRESS
+  }
+  for (; ; opening = NO_PROGRESS) {
+    const [place] = opening.places
+    const idLock = await acquire(id, JOB_LOCK_VALUE, stopSignal, place)
+    const known = idLock.token === place?.token ? opening.previous : undefined
     const locks = [idLock]
     try {
       const waiting = anyOf(signal, idLock.signal)
@@ -124,10 +123,11 @@ async function claimJob(deps: OnceDeps, id: string, options: OnceOptions): Promi
         options.lock !== undefined &&
         !(await retryOutages(() => isDone(client, id, { signal: waiting }), waiting))
       )
-        locks.push(await acquire(options.lock, '', idLock))
-      const attempt = new Attempt(attemptDeps, id, rememberMs, locks)
+        locks.push(await acquire(options.lock, '', idLock.signal))
+      const attempt = attemptWith(locks)
       const hasLocks = options.lock === undefined || locks.length > 1
-      if (hasLocks && (await attempt.start(anyOf(signal, locks.at(-1)!.signal)))) return { locks, attempt }
+      if (hasLocks && (await attempt.start(anyOf(signal, locks.at(-1)!.signal), known)))
+        return { locks, attempt }
     } catch (error) {
       const loss = locks.find((lock) => lock.loss !== undefined)?.loss
       // Do not make the caller wait for this: the cluster may be unreachable.
@@ -139,6 +139,16 @@ async function claimJob(deps: OnceDeps, id: string, options: OnceOptions): Promi
     await Promise.all(locks.map((lock) => lock[Symbol.asyncDispose]()))
     return undefined
   }
+}
+
+/** The signal of each lock includes that of the one before it. */
+function locksAt(client: JobClient, places: readonly Place[], stop: AbortSignal | undefined): Lock[] {
+  const locks: Lock[] = []
+  for (const place of places)
+    locks.push(
+      new Lock({ client, ...place, revision: place.token, stopSignal: locks.at(-1)?.signal ?? stop }),
+    )
+  return locks
 }
 
 async function runClaimed<Result>(

@@ -1,0 +1,108 @@
+// The transactions that join and leave the queue of a lock or election. Keys are the store's, with any namespace.
+import { permitsIn } from './lock-queue.ts'
+import { keyAfter, type KeyRange, prefixEnd, WHOLE_RANGE } from './range.ts'
+import { keyString, type StepResponse } from './transaction.ts'
+import type { Condition, KeyEntry, Step, Transaction } from './types.ts'
+
+/** A join reads at most this many keys, however long the queue is. With more, the leader would count it as heavy. */
+const PREVIEW_KEYS = 16
+
+/** The response limit for a join that reads keys. Every node keeps the response, and other data may share the prefix. */
+export const PREVIEW_RESPONSE_BYTES = 16 * 1024
+
+/** The response limit for a transaction that reads no keys. */
+export const PLAIN_RESPONSE_BYTES = 64
+
+/** A waiter's key, which is named as in `waiterKey`. */
+export interface WaiterKey {
+  readonly key: Uint8Array
+  readonly lease: bigint
+}
+
+export interface NewWaiter extends WaiterKey {
+  readonly value: Uint8Array
+  readonly permits: number
+}
+
+export interface Holder extends WaiterKey {
+  /** The revision that created the key. */
+  readonly token: number
+}
+
+/** The decoded result of a transaction, which may be a nested one. */
+export interface Branch {
+  readonly succeeded: boolean
+  readonly results: readonly StepResponse[]
+}
+
+/** As in etcd's clients: the queue's name, a slash, and the lease id in hexadecimal. */
+export function waiterKey(name: string, lease: bigint): string {
+  return `${name}/${lease.toString(16)}`
+}
+
+/** The range of a waiter's queue. */
+export function queueOf({ key, lease }: WaiterKey): KeyRange {
+  const from = key.subarray(0, -lease.toString(16).length)
+  return { from, to: prefixEnd(from) }
+}
+
+/**
+ * Joins the back of a queue, unless other data has the waiter's key. Its revision is the waiter's token.
+ *
+ * @param hasPreview also reads the queue, for `isAdmitted`
+ */
+export function joinTransaction(waiter: NewWaiter, hasPreview: boolean): Transaction {
+  const query = { ...WHOLE_RANGE, ...queueOf(waiter), limit: PREVIEW_KEYS, keysOnly: waiter.permits === 1 }
+  const preview: Step[] = hasPreview ? [{ type: 'range', ...query }] : []
+  return { conditions: [isEmpty(only(waiter.key))], then: [...preview, putStep(waiter)], otherwise: [] }
+}
+
+/** True if the result of a join proves that it is the waiter's turn. Otherwise, use `findNeighbors`. */
+export function isAdmitted(waiter: NewWaiter, { results: [preview] }: Branch): boolean {
+  if (preview?.type !== 'range' || preview.rest?.more === true) return false
+  const { permits } = waiter
+  const prefixLength = queueOf(waiter).from.length
+  const ahead = Array.from(preview.entries, (entry) => entry!).filter(
+    ({ key, lease }) => lease !== 0n && keyString(key.subarray(prefixLength)) === lease.toString(16),
+  )
+  return ahead.length < permits && ahead.every(({ value }) => permitsIn(value) === permits)
+}
+
+/** Passes the turn on. It succeeds only if the holder still had it. The lease remains to be revoked. */
+export function releaseTransaction(holder: Holder): Transaction {
+  const deletion: Step = { type: 'delete', ...only(holder.key), previous: false }
+  return { conditions: whileHeld(holder), then: [deletion], otherwise: [] }
+}
+
+export function whileHeld({ key, lease, token }: Holder): Condition[] {
+  return [
+    { ...only(key), subject: 'createRevision', comparison: 'equal', with: token },
+    { ...only(key), subject: 'lease', comparison: 'equal', with: lease },
+  ]
+}
+
+export function only(key: Uint8Array): KeyRange {
+  return { from: key, to: keyAfter(key) }
+}
+
+/** A node decides this from the first key in the range. */
+export function isEmpty(range: KeyRange): Condition {
+  return { ...range, subject: 'version', comparison: 'equal', with: 0 }
+}
+
+export function putStep(
+  put: Pick<Extract<Step, { type: 'put' }>, 'key' | 'value' | 'lease' | 'ttlMs'>,
+): Step {
+  const { key, value, lease, ttlMs } = put
+  return { type: 'put', key, value, lease, ttlMs, previous: false }
+}
+
+export function getStep(key: Uint8Array): Step {
+  return { type: 'range', ...WHOLE_RANGE, ...only(key), limit: 1 }
+}
+
+/** The entry that a `getStep` has found. */
+export function entryIn(result: StepResponse | undefined): KeyEntry | undefined {
+  const [entry] = result?.type === 'range' ? result.entries : []
+  return entry
+}
