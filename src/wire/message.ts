@@ -358,20 +358,7 @@ function readAppend({ from, to, term }: Envelope, body: Reader): AppendEntries {
   if (last !== undefined && last.term > term) {
     throw new WireError(`entry ${last.index} has term ${last.term}, but its leader is in term ${term}`)
   }
-  if (isNews)
-    return {
-      type: 'append',
-      from,
-      to,
-      term,
-      prevLogIndex,
-      prevLogTerm,
-      prevChecksum,
-      entries,
-      leaderCommit,
-      isNews,
-    }
-  return {
+  const append: AppendEntries & { isNews?: true } = {
     type: 'append',
     from,
     to,
@@ -382,6 +369,8 @@ function readAppend({ from, to, term }: Envelope, body: Reader): AppendEntries {
     entries,
     leaderCommit,
   }
+  if (isNews) append.isNews = true
+  return append
 }
 
 /** The maximum share of a buffer retained by entries that may be other data. */

@@ -5,6 +5,7 @@ import {
   FORWARD_FEATURE,
   LIFECYCLE_FEATURE,
   READ_INDEX_FEATURE,
+  PING_FEATURE,
   TRANSFER_FEATURE,
   WRITE_TAG_FEATURE,
   READ_PIPELINE_FEATURE,
@@ -84,6 +85,7 @@ export function transportConformance(
       const features = [
         TRANSFER_FEATURE,
         READ_INDEX_FEATURE,
+        PING_FEATURE,
         FORWARD_FEATURE,
         LIFECYCLE_FEATURE,
         WRITE_TAG_FEATURE,
