@@ -151,9 +151,12 @@ export class Router implements Completion {
     const error = responder.stream === undefined ? method.errorOf?.(result, request.body) : undefined
     if (error !== undefined) return this.#finish(request, error)
     if (budgetSlot?.isReady(result as ReadResponse) === false) return
-    this.observer.finished(request)
+    // The caller need not wait for the telemetry, but a request's span must end before that of its call.
+    const isTraced = request.span !== undefined
+    if (isTraced) this.observer.finished(request)
     if (budgetSlot === undefined) responder.succeeded(result, request)
     else budgetSlot.respond(result as ReadResponse)
+    if (!isTraced) this.observer.finished(request)
   }
 
   failed(request: Request, error: ErrorDetail): void {

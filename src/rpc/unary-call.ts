@@ -173,6 +173,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
     stream.headers(RESPONSE_HEADERS, false)
     this.#context.writer.write(stream, response)
     stream.headers(trailers, true)
+    stream.flushIfLast()
     if (stream.unsentBytes > 0) this.#context.backlog.hold(stream)
   }
 

@@ -79,6 +79,8 @@ export class MemoryLogStore implements LogStore {
     this.#appending = false
   }
 
+  writeMark(): void {}
+
   async read(
     from: LogIndex,
     upTo: LogIndex,

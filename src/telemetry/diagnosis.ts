@@ -123,7 +123,7 @@ export class Diagnosis {
   #synced(ms: number): void {
     const { log } = this.#deps
     if (ms > log.thresholdMs) log.slow('disk write', ms, 'the disk to sync the log')
-    else log.debug('synced the log', { ms: roundMs(ms) })
+    else if (log.isDebug) log.debug('synced the log', { ms: roundMs(ms) })
   }
 
   /** CPU time since the last tick distinguishes a busy process from one that was not scheduled. */

@@ -93,8 +93,8 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
-        find: `    await batch.write({ sync: true })\n    this.#mark.write(next)\n`,
-        replace: `    await batch.write({ sync: false })\n    this.#mark.write(next)\n`,
+        find: `    await batch.write({ sync: true })\n`,
+        replace: `    await batch.write({ sync: false })\n`,
       },
     ],
     caughtBy: simulation(3),
@@ -182,7 +182,7 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
-        find: `    await batch.write({ sync: true })\n    this.#mark.write(next)\n`,
+        find: `    await batch.write({ sync: true })\n`,
         replace: `    this.#mark.write(next)\n    await batch.write({ sync: true })\n`,
       },
     ],

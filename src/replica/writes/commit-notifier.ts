@@ -11,6 +11,13 @@ export const PAUSE_MS = 2
  */
 export const BURST_WRITES = 8
 
+/**
+ * After this many writes in a burst, the delay is up to LONG_BURST_DELAY_MS, and a write no longer cancels it. Node wakes
+ * up even for a canceled timer, so a new one for each write would cost an event loop turn per write.
+ */
+export const LONG_BURST_WRITES = 32
+export const LONG_BURST_DELAY_MS = 10
+
 export interface CommitNotifierDeps {
   readonly clock: Clock
   /** True if a follower has not been notified of a commit, and no entries are about to carry it. */
@@ -48,6 +55,7 @@ export class CommitNotifier {
   writeArrived(isOnlyWrite: boolean, isForwarded: boolean): void {
     const hasPaused = isOnlyWrite && this.#deps.clock.now() - this.#appliedAt >= PAUSE_MS
     this.#burstWrites = isForwarded || hasPaused ? 0 : this.#burstWrites + 1
+    if (this.#burstWrites >= LONG_BURST_WRITES) return
     this.#delayTimer?.cancel()
     this.#delayTimer = undefined
   }
@@ -68,7 +76,8 @@ export class CommitNotifier {
         this.#notify()
       })
     } else {
-      this.#delayTimer ??= clock.after(PAUSE_MS, () => {
+      const delayMs = this.#burstWrites < LONG_BURST_WRITES ? PAUSE_MS : LONG_BURST_DELAY_MS
+      this.#delayTimer ??= clock.after(delayMs, () => {
         this.#delayTimer = undefined
         this.#notify()
       })

@@ -5,6 +5,7 @@ import type { Term } from '../../raft/types.ts'
 import type { LogStore } from '../../storage/log/log-store.ts'
 import { TransferError } from '../../transport/transport.ts'
 import type { FastWrites } from './fast-writes.ts'
+import type { HeldChanges } from '../../wire/fast-writes.ts'
 
 /** Reports the outcome of log writes. */
 export interface LogWriterEvents {
@@ -108,20 +109,27 @@ export class LogWriter {
     this.#inFlightMessages = deferred.filter(({ term }) => term >= this.#term)
     const held = reset === 0 ? undefined : this.#fastWrites.changes()
     this.#stopwatch.start()
-    this.#last = this.#log.append(writes, held).then(
-      () => {
-        this.#stopwatch.stop()
-        if (reset !== 0) this.#fastWrites.written()
-        const deferred = this.#inFlightMessages!
-        this.#inFlightMessages = undefined
-        const id = writes.at(-1)?.id
-        if (id !== undefined && this.#awaited !== undefined && this.#awaited.id <= id) {
-          this.#awaited.settle()
-          this.#awaited = undefined
-        }
-        this.#events.written(id, deferred)
-      },
-      (error: unknown) => this.#events.failed(error),
-    )
+    this.#last = this.#write(writes, held, reset === 0)
+  }
+
+  async #write(writes: readonly Write[], held: HeldChanges | undefined, isReset: boolean): Promise<void> {
+    try {
+      await this.#log.append(writes, held)
+      this.#stopwatch.stop()
+      if (!isReset) this.#fastWrites.written()
+      const deferred = this.#inFlightMessages!
+      this.#inFlightMessages = undefined
+      const id = writes.at(-1)?.id
+      if (id !== undefined && this.#awaited !== undefined && this.#awaited.id <= id) {
+        this.#awaited.settle()
+        this.#awaited = undefined
+      }
+      this.#events.written(id, deferred)
+      // Responses leave in microtasks, and the mark's write can block on the file system's journal.
+      await Promise.resolve()
+      this.#log.writeMark()
+    } catch (error) {
+      this.#events.failed(error)
+    }
   }
 }

@@ -195,6 +195,10 @@ export class Connection implements StreamOwner, FrameHandler {
     this.sendQueue.write(FrameType.Ping, 0, 0, new Uint8Array(8))
   }
 
+  get hasStreams(): boolean {
+    return this.#streams.size > 0
+  }
+
   get streams(): Http2Stream[] {
     return [...this.#streams.values()]
   }

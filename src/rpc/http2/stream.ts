@@ -26,6 +26,7 @@ export interface StreamListener {
 /** The connection that a stream belongs to. */
 export interface StreamOwner {
   readonly sendQueue: SendQueue
+  readonly hasStreams: boolean
   /** Tracks the queued bytes of all streams that have no backlog of their own. */
   readonly backlog: { add(bytes: number): void } | undefined
   /** Adjusts the total received data buffered by paused streams. */
@@ -180,6 +181,11 @@ export class Http2Stream implements Sender {
    */
   flush(): void {
     this.#sendQueue.flush()
+  }
+
+  /** Like `flush`, if this was the connection's last stream, so that no other response could share the write. */
+  flushIfLast(): void {
+    if (!this.#owner.hasStreams) this.#sendQueue.flush()
   }
 
   /** Ends this side's half of the stream. */

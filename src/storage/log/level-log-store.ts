@@ -154,7 +154,7 @@ export class LevelLogStore implements LogStore {
       reset === undefined
         ? this.#write(state, hardState ?? state, entries, held)
         : this.#reset(state, hardState ?? state, reset)
-    this.#pendingAppend = work.catch(() => {})
+    this.#pendingAppend = work
     try {
       await work
     } catch (error) {
@@ -163,6 +163,16 @@ export class LevelLogStore implements LogStore {
       throw error
     } finally {
       this.#appending = false
+    }
+  }
+
+  writeMark(): void {
+    const state = this.#requireState()
+    try {
+      if (state.batchNumber > this.#mark.newest!.batchNumber) this.#mark.write(state)
+    } catch (error) {
+      this.#failure = error as Error
+      throw error
     }
   }
 
@@ -186,7 +196,7 @@ export class LevelLogStore implements LogStore {
             (this.#trimBatch === undefined || !this.#appending)
           )
             throw error
-          await this.#pendingAppend
+          await this.#pendingAppend.catch(() => {})
           return this.read(from, upTo, maxBytes)
         }
       }
@@ -309,12 +319,14 @@ export class LevelLogStore implements LogStore {
     this.#database.compactRange(ENTRY_KEYS.gte, indexKey(upTo)).then(done, done)
   }
 
-  /** Makes the batch durable, then writes the mark. */
+  /** Makes the batch durable. A new term or vote must also be durable in the mark before any reply reports it. */
   async #commit(batch: DatabaseBatch, state: LogState, next: LogState): Promise<void> {
     batch.put(...stateRecord(next))
     await batch.write({ sync: true })
-    this.#mark.write(next)
-    if (!sameHardState(state, next)) await this.#mark.sync()
+    if (!sameHardState(state, next)) {
+      this.#mark.write(next)
+      await this.#mark.sync()
+    }
     this.#state = next
   }
 

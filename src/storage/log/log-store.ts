@@ -48,6 +48,11 @@ export interface LogStore {
    */
   append(writes: readonly Write[], held?: HeldChanges): Promise<void>
   /**
+   * Records outside the log how far it is durable, so that `open` can detect a lost end. Call it after each append, once
+   * the messages that waited for it are sent. An error is as fatal as that of an append.
+   */
+  writeMark(): void
+  /**
    * Reads the entries from `from` to `upTo` (inclusive), along with the position before the first one. Returns as
    * many as fit in `maxBytes`, but at least one. If `from` has been truncated or trimmed since the caller last
    * checked, returns no entries and LOG_START. Throws DamagedDataError if an entry is missing or corrupt.

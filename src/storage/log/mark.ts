@@ -24,7 +24,7 @@ export interface MarkContent extends HardState {
  */
 export class Mark {
   readonly #file: SlotFile
-  readonly #slot = Buffer.alloc(HEADER_SIZE + 255)
+  #slot: SlotTemplate | undefined
   #newest: MarkContent | undefined
   #nextSlot: number
 
@@ -68,17 +68,31 @@ export class Mark {
   }
 
   #encode(content: MarkContent): Uint8Array {
-    const slot = this.#slot
-    const vote = Buffer.from(content.votedFor ?? '', 'utf8')
-    if (vote.length > 255) throw new BrokenInvariantError('A node id must be at most 255 bytes')
-    const end = HEADER_SIZE + vote.length
-    slot.writeBigUInt64LE(BigInt(content.batchNumber), 4)
-    slot.writeBigUInt64LE(BigInt(content.currentTerm), 12)
-    slot[20] = vote.length
-    slot.set(vote, HEADER_SIZE)
-    slot.writeUInt32LE(crc32(slot.subarray(4, end)), 0)
-    return slot.subarray(0, end)
+    if (this.#slot === undefined || !sameHardState(this.#slot, content)) this.#slot = templateOf(content)
+    const { bytes, checked, view } = this.#slot
+    view.setBigUint64(4, BigInt(content.batchNumber), true)
+    view.setUint32(0, crc32(checked), true)
+    return bytes
   }
+}
+
+/** A slot with a term and a vote, which rarely change. Each write fills in the batch number and the checksum. */
+interface SlotTemplate extends HardState {
+  readonly bytes: Buffer
+  /** The part that the checksum covers. */
+  readonly checked: Buffer
+  readonly view: DataView
+}
+
+function templateOf({ currentTerm, votedFor }: HardState): SlotTemplate {
+  const vote = Buffer.from(votedFor ?? '', 'utf8')
+  if (vote.length > 255) throw new BrokenInvariantError('A node id must be at most 255 bytes')
+  const bytes = Buffer.alloc(HEADER_SIZE + vote.length)
+  bytes.writeBigUInt64LE(BigInt(currentTerm), 12)
+  bytes[20] = vote.length
+  bytes.set(vote, HEADER_SIZE)
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+  return { currentTerm, votedFor, bytes, checked: bytes.subarray(4), view }
 }
 
 /**

@@ -174,6 +174,7 @@ export class FrameResponder implements Responder<CommandResult | ReadResponse> {
       if (!this.isClosed) {
         if (this.wantsApplied && this.#hasWritten) this.send(encodeApplied(applied.index))
         this.send(frame)
+        this.#client.flush?.()
       }
       this.#hasWritten = false
     }
