@@ -72,6 +72,7 @@ export async function append(
   const entries = sealEntries(last, term, proposals(last, machine.revision, rng, maxValueBytes))
   const hardState = { currentTerm: term, votedFor: rng.pick(['n1', 'n2']) }
   await directory.logStore.append([{ id: last.index, hardState, entries, reset: undefined }])
+  directory.logStore.writeMark()
   for (const entry of entries) machine.applyPart(entry)
   return machine.applied
 }

@@ -12,9 +12,9 @@ import type { Calls, RequestCalls } from './support/count-calls.ts'
  */
 const BUDGETS = {
   put: { leader: 1100, follower: 670 },
-  get: { leader: 550, follower: 205 },
-  'put at a follower': { leader: 1170, follower: 830 },
-  'get at a follower': { leader: 160, follower: 400 },
+  get: { leader: 530, follower: 205 },
+  'put at a follower': { leader: 1145, follower: 840 },
+  'get at a follower': { leader: 160, follower: 410 },
 }
 
 const PROGRAM = fileURLToPath(new URL('support/count-calls.ts', import.meta.url))

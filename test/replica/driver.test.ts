@@ -2,7 +2,12 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BrokenInvariantError, DiskError } from '../../src/errors.ts'
 import { LOG_START } from '../../src/raft/types.ts'
-import { BURST_WRITES, PAUSE_MS } from '../../src/replica/writes/commit-notifier.ts'
+import {
+  BURST_WRITES,
+  LONG_BURST_DELAY_MS,
+  LONG_BURST_WRITES,
+  PAUSE_MS,
+} from '../../src/replica/writes/commit-notifier.ts'
 import { sealEntries } from '../../src/wire/entry.ts'
 import { DriverFixture, RecordedRead, RecordedWrite, TICK_MS } from './support/driven.ts'
 
@@ -64,6 +69,14 @@ describe('the followers', () => {
       const { driven, commit, wasTold } = await inBurst()
       assert.equal(await commit(), false)
       await driven.clock.advance(PAUSE_MS)
+      assert.equal(wasTold(), true)
+      assert.equal(await commit(), true, 'the burst is over')
+    })
+
+    it('are notified of the last commit of a long burst, whose writes share a timer', async () => {
+      const { driven, commit, wasTold } = await inBurst()
+      for (let i = 0; i < LONG_BURST_WRITES; i++) assert.equal(await commit(), false)
+      await driven.clock.advance(LONG_BURST_DELAY_MS)
       assert.equal(wasTold(), true)
       assert.equal(await commit(), true, 'the burst is over')
     })

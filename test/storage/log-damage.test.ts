@@ -40,6 +40,7 @@ async function logWith(damage: (parts: Parts) => Promise<void>): Promise<MemoryD
   await store.append([write(LOG.slice(0, 4), { currentTerm: 1, votedFor: 'n1' })])
   await store.append([write(LOG.slice(4, 8), { currentTerm: 2, votedFor: 'n2' })])
   await store.append([write(LOG.slice(8))])
+  store.writeMark()
   await store.close()
   const database = await disk.openDatabase('log', OPTIONS)
   await damage({ disk, database })
@@ -332,6 +333,8 @@ describe('a log whose process crashes', () => {
     for (const [args, wanted] of steps) {
       calls.length = 0
       await store.append([write(...args)])
+      assert.deepEqual(calls, wanted.includes('sync') ? wanted : [])
+      store.writeMark()
       assert.deepEqual(calls, wanted)
     }
   })

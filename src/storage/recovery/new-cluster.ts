@@ -78,6 +78,7 @@ export async function makeNewCluster(
   const { boundary, revision, archive } = inherited
   const reset = { boundary, keepSuffix: false, directory: name }
   await log.store.append([{ id: 1, hardState: undefined, reset, entries: [] }])
+  log.store.writeMark()
   await (await PeersFile.create(disk)).close()
   await (await StartsFile.open(disk, pickIncarnation)).forgetPeers()
   await clearVerdict(disk)

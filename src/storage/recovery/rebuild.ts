@@ -88,6 +88,7 @@ export async function rebuildFromPeer(
   const hardState = termAtLeast(recovered.hardState, position.term)
   const reset = { boundary: position, keepSuffix, directory: name }
   await store.append([{ id: 1, hardState, reset, entries: [] }])
+  store.writeMark()
   return disk.setAside(recovered.stateDirectory)
 }
 

@@ -33,6 +33,8 @@ class SlowLog {
     return new Promise((resolve) => (this.#end = resolve))
   }
 
+  writeMark = (): void => {}
+
   /** Completes the append in progress. */
   async end(): Promise<void> {
     this.#end!()
@@ -66,6 +68,17 @@ describe('the log writer', () => {
     assert.deepEqual(told, [])
     await log.end()
     assert.deepEqual(told, [{ id: 1, terms: [1, 1] }])
+  })
+
+  it('writes the mark after the messages are sent, in the same turn', async () => {
+    const log = new SlowLog()
+    const { writer, told } = writerOn(log)
+    const sentAtMark: number[] = []
+    log.writeMark = () => void sentAtMark.push(told.length)
+    writer.add(write(1, 1))
+    writer.startWrite()
+    await log.end()
+    assert.deepEqual(sentAtMark, [1])
   })
 
   it('batches the writes that arrived meanwhile, writes a reset separately, and sends promises with the last', async () => {
