@@ -50,7 +50,8 @@ const OVERLOAD_SCENARIOS = ['write-flood-etcd', 'large-list', 'concurrent-delete
 /** The large store is last, because it keeps the disk busy for a while after it has been removed. */
 export const SECTIONS: readonly Section[] = Object.freeze([
   { name: 'ratios', seconds: 170, needsEtcd: true, measure: ratios },
-  { name: 'duel', seconds: 140, needsEtcd: true, measure: duel },
+  { name: 'duel', seconds: 220, needsEtcd: true, measure: duel },
+  { name: 'serial', seconds: 90, needsEtcd: true, measure: serial },
   { name: 'throughput', seconds: 40, measure: throughput },
   { name: 'tls', seconds: 40, measure: tls },
   { name: 'failover', seconds: 95, measure: failover },
@@ -74,16 +75,31 @@ async function ratios({ programs, quick }: Context): Promise<Measurement> {
   return { markdown: `${tables.ratiosTable(ratiosOf(runs))}\n\n${image}`, plot: throughputPlot(runs) }
 }
 
-async function duel({ programs, quick, previous }: Context): Promise<Measurement> {
+function duel(context: Context): Promise<Measurement> {
   // The wait must outlast the starts of all clusters.
-  const size = quick
+  const size = context.quick
     ? '--wait 40 --rounds 5 --pairs 1 --seconds 1 --warm-up 0'
-    : '--wait 60 --rounds 60 --pairs 3 --seconds 1 --warm-up 2'
+    : '--wait 60 --rounds 60 --pairs 5 --seconds 1 --warm-up 2'
+  return runDuel(context, `--duel cold,load ${size}`, tables.DUEL_ROWS)
+}
+
+function serial(context: Context): Promise<Measurement> {
+  const size = `--wait 12 --rounds ${context.quick ? 5 : 100}`
+  return runDuel(context, `--duel cold,serial,warm --roles leader ${size}`, tables.SERIAL_ROWS)
+}
+
+async function runDuel(
+  { programs, previous }: Context,
+  flags: string,
+  rows: tables.DuelRows,
+): Promise<Measurement> {
   const contestant = previous ? ['--contestant', `${previous.version}=${previous.dir}`] : []
-  const args = [...words(`--duel cold,load --load-roles leader ${size}`), ...contestant]
+  const args = [...words(flags), ...contestant]
   const [result] = await programs.run<{ duel: tables.Duel }>(ETCD, args)
   const about = execFileSync(PROGRAMS.etcd.file, ['--version'], { encoding: 'utf8' })
-  return { markdown: tables.duelTable(result!.duel, /\d+\.\d+\S*/.exec(about)?.[0] ?? '', previous?.version) }
+  return {
+    markdown: tables.duelTable(result!.duel, /\d+\.\d+\S*/.exec(about)?.[0] ?? '', previous?.version, rows),
+  }
 }
 
 async function throughput({ programs, quick }: Context): Promise<Measurement> {

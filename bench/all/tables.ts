@@ -25,7 +25,9 @@ export interface LargeStep {
 export type Duel = ReturnType<Scoreboard['toJSON']>
 
 /** The duel's rows by the start of their names, and their shorter names on the page. */
-const DUEL_ROWS = Object.freeze({
+export type DuelRows = Readonly<Record<string, string>>
+
+export const DUEL_ROWS: DuelRows = Object.freeze({
   'Start of three nodes': 'Start of three nodes (ms)',
   'CPU time per node': 'CPU time since start (ms)',
   'Idle CPU per node': 'Idle CPU (% of a core)',
@@ -36,6 +38,20 @@ const DUEL_ROWS = Object.freeze({
   'Quiet get at a follower': 'Quiet get, follower (ms)',
   'Puts at the leader': 'Puts per second',
   'Gets at the leader': 'Gets per second',
+  'Puts at a follower': 'Puts per second, follower',
+  'Gets at a follower': 'Gets per second, follower',
+})
+
+export const SERIAL_ROWS: DuelRows = Object.freeze({
+  'Quiet put at the leader, 12 s': 'Quiet put, new cluster (ms)',
+  'Quiet get at the leader, 12 s': 'Quiet get, new cluster (ms)',
+  'Puts 1 to': 'Puts 1 to 1,000 (ms)',
+  'Puts 1,001': 'Puts 1,001 to 4,000 (ms)',
+  'Puts 4,001': 'Puts 4,001 to 5,500 (ms)',
+  'CPU per such put at the leader': '… CPU at the leader (µs)',
+  'CPU per such put at a follower': '… CPU at each follower (µs)',
+  'Quiet put at the leader, after': 'Quiet put after that (ms)',
+  'Quiet get at the leader, after': 'Quiet get after that (ms)',
 })
 
 const FAULTS = Object.freeze({
@@ -61,13 +77,18 @@ export function ratiosTable(ratios: readonly Ratio[]): string {
 }
 
 /** @param previous the label of another build in the duel, which is its version */
-export function duelTable({ rows, warnings }: Duel, etcdVersion: string, previous?: string): string {
+export function duelTable(
+  { rows, warnings }: Duel,
+  etcdVersion: string,
+  previous?: string,
+  names = DUEL_ROWS,
+): string {
   const columns = [
     { label: BASELINE, title: `etcd ${etcdVersion}` },
     { label: THIS_CHECKOUT.label, title: 'Balsa' },
     ...(previous === undefined ? [] : [{ label: previous, title: `Balsa ${previous}` }]),
   ]
-  const body = Object.entries(DUEL_ROWS).map(([start, name]) => {
+  const body = Object.entries(names).map(([start, name]) => {
     const [, scores] = Object.entries(rows).find(([row]) => row.startsWith(start)) ?? []
     if (scores === undefined) throw new Error([`no result for "${start}"`, ...warnings].join('; '))
     return [name, ...columns.map(({ label }) => cellOf(scores[label], label !== BASELINE))]
