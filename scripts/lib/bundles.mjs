@@ -295,6 +295,9 @@ async function bundleServe(dist) {
     splitting: true,
     // It would add a call to the creation of every closure.
     keepNames: false,
+    // V8 keeps the source in memory, at two bytes per character if even one comment has a symbol outside Latin-1.
+    minifyWhitespace: true,
+    lineLimit: 200,
     packages: 'external',
     plugins: [withoutCommands('serve')],
   })

@@ -31,7 +31,7 @@ export async function checkPrefixes(command: Command, context: CliContext): Prom
     isKeyPrefix(argument.name()) ? command.processedArgs[i] : undefined,
   )
   for (const prefix of [...operands, command.opts()['prefix']]) {
-    const start = typeof prefix === 'string' ? prefix.replace(/[*…]+$/, '') : undefined
+    const start = typeof prefix === 'string' ? prefix.replace(/[*\u2026]+$/, '') : undefined
     if (start === undefined || start === prefix) continue
     const flag = command.name() === 'grant' ? ' --prefix' : ''
     await warn(

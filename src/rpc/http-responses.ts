@@ -76,5 +76,5 @@ function describeOtherStatus(http: string, location: string | undefined): readon
 /** Sanitizes untrusted text from the peer for use in a one-line message. */
 function printable(text: string): string {
   const truncated = text.length > MAX_LOCATION_LENGTH ? `${text.slice(0, MAX_LOCATION_LENGTH)}…` : text
-  return truncated.replace(/[^\x20-\x7e…]/g, '?')
+  return truncated.replace(/[^\x20-\x7e\u2026]/g, '?')
 }
