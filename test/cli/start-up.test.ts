@@ -10,13 +10,22 @@ import { newProgram } from '../../src/cli/run.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { fakeWorld } from './support/fake-context.ts'
+import { transformSync } from 'esbuild'
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 const BUNDLE = 'dist/cli/store-commands.cjs'
 
 describe('the bundle of `serve`', () => {
   const directory = join(ROOT, 'dist/serve')
-  const read = (name: string): string => readFileSync(join(directory, name), 'utf8')
+  const readCompact = (name: string): string => readFileSync(join(directory, name), 'utf8')
+  const read = (name: string): string => transformSync(readCompact(name)).code
+
+  it('is in ASCII, which V8 holds at one byte per character', () => {
+    assert.deepEqual(
+      readdirSync(directory).filter((name) => /\P{ASCII}/u.test(readCompact(name))),
+      [],
+    )
+  })
 
   it('keeps the names of error classes, which the bundler changes if they collide', () => {
     const code = readdirSync(directory)

@@ -30,6 +30,12 @@ export class Comparison {
     return slowMs >= MARGIN_MS && isClearlyLess(this.commitMs(id, 'highMs'), slowMs)
   }
 
+  /** Ignores the outliers of the faster voter, because among a few pings, a single one sets the high estimate. */
+  mayBeFaster(id: NodeId, than: NodeId): boolean {
+    const isKnown = this.commitMs(id, 'highMs') < Infinity
+    return isKnown && isClearlyLess(this.commitMs(id, 'lowMs'), this.commitMs(than, 'lowMs'))
+  }
+
   /** A weaker test, for a leader that must leave anyway. It also counts load, and syncs from before an idle period. */
   seemsFaster(id: NodeId, than: NodeId): boolean {
     const slowMs = this.commitMs(than, 'highMs')

@@ -12,6 +12,9 @@ const STEADY_MS = 3000
 /** A link whose high estimate jumps by this many milliseconds may have lost a packet. */
 const STALL_MS = 100
 
+/** A voter that only may be faster causes a survey at most this often, in milliseconds. */
+const SUSPICION_INTERVAL_MS = 60_000
+
 /** The pause between two pings on a link during a survey. A node then handles at most 400 per second. */
 export function surveyPauseMs(voters: number): number {
   return 2.5 * (voters - 1)
@@ -31,6 +34,7 @@ export class Survey {
   #fasterSince = new Map<NodeId, number>()
   #startedAt = 0
   #endsAt = -Infinity
+  #suspectedAt = -Infinity
 
   constructor(leader: NodeId) {
     this.#leader = leader
@@ -44,7 +48,12 @@ export class Survey {
     )
     this.#links = links
     if (now >= this.#endsAt) this.#startedAt = now
+    const isSuspected =
+      now - this.#suspectedAt >= SUSPICION_INTERVAL_MS &&
+      candidates.some((id) => comparison.mayBeFaster(id, this.#leader))
+    if (isSuspected) this.#suspectedAt = now
     if (faster.length > 0 || hasStalled) this.#endsAt = now + LINGER_MS
+    this.#endsAt = Math.max(this.#endsAt, this.#suspectedAt + WINDOW_MS)
     this.isRunning = now < this.#endsAt
     this.#fasterSince = new Map(faster.map((id) => [id, this.#fasterSince.get(id) ?? now]))
     const isComplete = now - this.#startedAt >= WINDOW_MS

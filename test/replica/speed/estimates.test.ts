@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { Comparison } from '../../../src/replica/speed/comparison.ts'
 import { RoundTrips, SyncTimes } from '../../../src/replica/speed/estimates.ts'
 import type { Estimate } from '../../../src/wire/ping.ts'
+import { Survey } from '../../../src/replica/speed/survey.ts'
 
 /** Pings for ten seconds. The result is rounded to 10 ms. */
 function surveyed(msOf: (i: number) => number, busyMs: [number, number] = [0, 0]): number[] {
@@ -102,5 +103,24 @@ describe('a voter is clearly faster', () => {
 
   it('never because a report is missing', () => {
     for (const silent of ['a', 'b', 'c']) assert.equal(isFaster([90, 90], 1, silent), false)
+  })
+})
+
+describe('a survey', () => {
+  it('starts despite an outlier on the faster link, but only once a minute', () => {
+    const link = (peer: string, highMs: number) => ({ peer, lowMs: 1, highMs })
+    const fast = { lowMs: 0, highMs: 5 }
+    const reports = new Map([
+      ['a', { sync: { lowMs: 40, highMs: 60 }, links: [link('b', 5), link('c', 5)], isSurveying: false }],
+      ['b', { sync: fast, links: [link('c', 37)], isSurveying: false }],
+      ['c', { sync: fast, links: [], isSurveying: false }],
+    ])
+    const survey = new Survey('a')
+    const running = [0, 7000, 9000, 59_000, 60_000].map((now) => {
+      survey.update(now, new Comparison([...reports.keys()], reports), ['b', 'c'])
+      assert.deepEqual(survey.faster, [])
+      return survey.isRunning
+    })
+    assert.deepEqual(running, [true, true, false, false, true])
   })
 })
