@@ -3,6 +3,7 @@ import type { BalsaClient } from '../../src/index.ts'
 import { keyOf } from './data.ts'
 import { ETCD } from './etcd-api.ts'
 import { grpcCalls, jsonCall, type Outcome, type SlowReader } from './slow-readers.ts'
+import { HTTP_PATHS } from '../../src/api/etcd/json/paths.ts'
 
 /** The number of values of 1 MiB under `blobs/`. */
 export const BLOBS = 128
@@ -78,7 +79,7 @@ function json(name: string, method: string, path: string, shape: Shape, requestO
 
 /** Through gRPC, and through the JSON gateway. */
 function etcd(name: string, method: UnaryMethod, shape: Shape, requestOf: RequestOf): ValueCall[] {
-  const { post } = method.options['(google.api.http)'] as { post: string }
+  const post = HTTP_PATHS[method.path]![0]!
   return [
     grpc(`etcd-${name}`, method, shape, requestOf),
     json(`json-${name}`, method.path, post, shape, requestOf),

@@ -13,6 +13,7 @@ import { keyAfter } from '../../../src/wire/range.ts'
 import { watchRequest, watchResponse } from '../../../src/wire/watch.ts'
 import { until } from '../../support/until.ts'
 import { ETCD_PROTOS } from '../etcd/support/etcd-client.ts'
+import { HTTP_PATHS } from '../../../src/api/etcd/json/paths.ts'
 
 /** Every method of both APIs. */
 export const METHODS = Object.values({ ...loadProtos(), ...ETCD_PROTOS }).flatMap((definition) =>
@@ -22,8 +23,7 @@ export const METHODS = Object.values({ ...loadProtos(), ...ETCD_PROTOS }).flatMa
 export const base64 = (text: string): string => Buffer.from(text).toString('base64')
 
 export function jsonPathOf(path: string): string | undefined {
-  const { options } = METHODS.find((method) => method.path === path)!
-  return (options['(google.api.http)'] as { post: string } | undefined)?.post
+  return HTTP_PATHS[path]?.[0]
 }
 
 /** The setting of one call. */

@@ -8,6 +8,7 @@ import { status } from '../../../src/rpc/status.ts'
 import { loadProtos } from '../../../src/wire/proto.ts'
 import { until } from '../../support/until.ts'
 import { requestFor } from './every-call.ts'
+import { HTTP_PATHS } from '../../../src/api/etcd/json/paths.ts'
 
 type Method = MethodDefinition<object, object>
 
@@ -52,7 +53,7 @@ export class ConstantCalls implements AsyncDisposable {
     const json: NamedCall[] = []
     for (const method of METHODS.filter(({ path }) => !LONG_RUNNING.test(path))) {
       grpc.push([method.path, () => this.#callGrpc(method)])
-      const route = (method.options['(google.api.http)'] as { post: string } | undefined)?.post
+      const route = HTTP_PATHS[method.path]?.[0]
       if (route !== undefined) json.push([route, () => this.#callJson(route, method)])
     }
     for (const calls of [grpc, json]) {

@@ -12,6 +12,7 @@ import { type Method, methodsOf } from '../messages.ts'
 import type { EtcdServices } from '../services.ts'
 import { type BodyPool, BodyWriter } from './body-writer.ts'
 import { JsonCodec } from './codec.ts'
+import { HTTP_PATHS } from './paths.ts'
 import { JsonError } from './tokens.ts'
 import { type Chunk, JsonResponses } from './responses.ts'
 import type { Caller, IncomingListener } from '../../../rpc/message-stream.ts'
@@ -209,33 +210,25 @@ const VERSIONS = Object.freeze({
   storage: ETCD_CLUSTER_VERSION,
 })
 
-/** Maps HTTP paths to methods, as declared in the .proto files. */
+/** Maps HTTP paths to methods. */
 function routesOf(protos: PackageDefinition): ReadonlyMap<string, Route> {
   const routes = new Map<string, Route>()
   for (const service of [...SERVICES, 'v3lockpb.Lock', 'v3electionpb.Election']) {
     for (const method of Object.values(methodsOf(protos, service))) {
-      const { options, requestType, responseType } = method as unknown as {
-        readonly options: Readonly<Record<string, HttpRule | undefined>>
+      const { requestType, responseType } = method as unknown as {
         readonly requestType: { readonly type: { readonly name: string } }
         readonly responseType: { readonly type: { readonly name: string } }
       }
-      const rule = options['(google.api.http)']
       const [packageName] = service.split('.')
       const route = {
         method,
         requestType: `${packageName}.${requestType.type.name}`,
         responseType: `${packageName}.${responseType.type.name}`,
       }
-      for (const path of [rule?.post, rule?.additional_bindings?.post])
-        if (path !== undefined) routes.set(path, route)
+      for (const path of HTTP_PATHS[method.path] ?? []) routes.set(path, route)
     }
   }
   return routes
-}
-
-interface HttpRule {
-  readonly post: string
-  readonly additional_bindings?: { readonly post: string }
 }
 
 /** Creates the caller for a request. It is canceled if the client disconnects before the response is complete. */

@@ -3,6 +3,7 @@ import { loadSync, type ServiceDefinition } from '@grpc/proto-loader'
 import { PROTOS } from '../../../../src/wire/proto.ts'
 import { PlainClient } from '../../../requests/support/plain-client.ts'
 import { http2Request } from '../../../support/http2-requests.ts'
+import { HTTP_PATHS } from '../../../../src/api/etcd/json/paths.ts'
 
 /** etcd's API as clients in other languages see it. Bytes are base64, as in JSON. */
 export const ETCD_PROTOS = loadSync(['etcd/rpc.proto', 'etcd/lock.proto', 'etcd/election.proto'], {
@@ -78,11 +79,7 @@ export function byJsonOverHttp2(address: string): EtcdCall & Disposable {
 function pathOf(method: string): string {
   const [service, name] = method.split('.') as [string, string]
   const scope = { Lock: 'v3lockpb', Election: 'v3electionpb' }[service] ?? 'etcdserverpb'
-  const definition = ETCD_PROTOS[`${scope}.${service}`] as unknown as Record<
-    string,
-    { readonly options: { readonly '(google.api.http)': { readonly post: string } } }
-  >
-  return definition[name]!.options['(google.api.http)'].post
+  return HTTP_PATHS[`/${scope}.${service}/${name}`]![0]!
 }
 
 /** Drops empty fields, as JSON does, because some encoders write them. */
