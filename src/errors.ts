@@ -291,8 +291,7 @@ export class WrongClusterError extends BalsaError {
 }
 
 /**
- * Another client holds the lock or the leadership, and the caller's wait limit was reached. Only the client library
- * throws this error.
+ * Another client holds the lock or the leadership, and the caller's wait limit was reached.
  */
 export class LockedError extends BalsaError {
   readonly code = 'LOCKED'

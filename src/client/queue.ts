@@ -4,7 +4,9 @@ import {
   findNeighbors,
   type QueuePage,
   type QueueQuery,
+  MAX_PERMITS,
   permitsIn,
+  permitsMismatch,
   permitsValue,
 } from '../wire/lock-queue.ts'
 import {
@@ -79,9 +81,6 @@ const QUEUE_OPTIONS = new Set<string>([
 ] satisfies (keyof LockOptions)[])
 
 const LOCK_OPTIONS = new Set([...QUEUE_OPTIONS, 'permits'])
-
-/** A waiter reads this many keys each time that one of them leaves. */
-const MAX_PERMITS = 1000
 
 /** A waiter gives up after this many leases in a row have ended before it could read the queue: its TTL is too short. */
 const MAX_UNUSED_LEASES = 10
@@ -312,10 +311,7 @@ function lockedError(kind: QueueDeps['kind'], name: string, holder: string): Loc
 
 function assertPermits(name: string, permits: number, first: Entry | undefined, token: number): void {
   if (first === undefined || first.createRevision >= token || permitsIn(first.value) === permits) return
-  throw new InvalidArgumentError(
-    `lock ${JSON.stringify(name)} is held with permits: ${permitsIn(first.value)}, but this call has ${permits}; ` +
-      'all its users must pass the same number',
-  )
+  throw new InvalidArgumentError(permitsMismatch(name, permitsIn(first.value), permits))
 }
 
 /** Names the first waiter ahead of `token`, without fetching the whole queue. Undefined if there is none. */

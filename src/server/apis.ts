@@ -10,6 +10,7 @@ import {
 import { ExchangeService } from '../api/balsa/exchange/service.ts'
 import { INSPECTION_METHODS } from '../api/balsa/inspection.ts'
 import { limitMethods } from '../api/balsa/limit-methods.ts'
+import { locksRoutes } from '../api/balsa/locks/service.ts'
 import { localLogLevel } from '../api/balsa/log-level-service.ts'
 import { membersAtLeader } from '../api/balsa/members-service.ts'
 import { tokenHandler } from '../api/balsa/token-service.ts'
@@ -210,6 +211,7 @@ function balsaApis(
     [
       ...shared,
       ...unaryRoutes(router, replica.applied, [localLogLevel(id, logger, replica)]),
+      ...locksRoutes({ clock, config, replica, router }, guards),
       probe(Status, (request) => status.exact(request as StatusRequest)),
     ],
     [

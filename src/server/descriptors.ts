@@ -15,7 +15,7 @@ import { readResource } from '../resources/files.ts'
 
 /** The .proto files of the client-facing services. Their imports are included too. */
 const FILES = [
-  ...['balsa/v1/kv.proto', 'balsa/v1/cluster.proto'],
+  ...['balsa/v1/kv.proto', 'balsa/v1/cluster.proto', 'balsa/v1/locks.proto'],
   ...['etcd/rpc.proto', 'etcd/lock.proto', 'etcd/election.proto'],
   'grpc/health/v1/health.proto',
 ]

@@ -1,7 +1,7 @@
 import type { Logger } from 'pino'
 import { operatorMethod } from '../api/balsa/operator-method.ts'
 import { EtcdMetrics } from '../api/etcd/metrics/metrics.ts'
-import { etcdSpans } from '../api/etcd/tracing.ts'
+import { callSpans } from '../api/tracing.ts'
 import { ArchiveManager, type ArchiveManagerDeps } from '../backup/archive/writer/archive-manager.ts'
 import type { BaseAuthor } from '../backup/archive/writer/base.ts'
 import type { Clock } from '../clock.ts'
@@ -75,7 +75,7 @@ export function featuresOf(deps: FeatureDeps): Features {
     standby: standby(deps),
     backgroundTasks: backgroundTasks(deps),
     quotas: quotas(deps),
-    tracing: tracer === undefined ? {} : { observer: etcdSpans(tracer) },
+    tracing: tracer === undefined ? {} : { observer: callSpans(tracer) },
     etcdMetrics: config.etcdMetrics ? etcdMetrics(deps) : {},
   }
 }

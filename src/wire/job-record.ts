@@ -14,6 +14,11 @@ const MAX_TEXT_LENGTH = 255
 /** Later times cannot be formatted with a four-digit year in every time zone. */
 const MAX_TIME_MS = Date.UTC(9999, 0)
 
+/** Of a failure's message, this many characters are kept. */
+const MAX_MESSAGE_LENGTH = 200
+
+export const DEFAULT_REMEMBER_MS = 24 * 3_600_000
+
 export const JOB_STATES = Object.freeze(['running', 'done', 'failed'] as const)
 
 export function recordKey(id: string): string {
@@ -34,6 +39,11 @@ export function jobIdOf(key: string): string | undefined {
 export function tokenIn(value: Uint8Array): number | undefined {
   const text = Buffer.from(value).toString('latin1')
   return /^\d+$/.test(text) ? Number(text) : undefined
+}
+
+/** The error message for a record's key that holds anything else. */
+export function foreignRecord(id: string): string {
+  return `the key ${JSON.stringify(recordKey(id))} exists, but is not the record of a job; use another id, or delete the key`
 }
 
 /** An attempt that did not finish a job. */
@@ -94,9 +104,40 @@ function hasStart({ host, startedAtMs }: JobFailure | JobAttempt): boolean {
 }
 
 /** The last failure of a job whose latest attempt is over, even if that attempt could not report its end. */
-export function lastFailureOf({ state, host, startedAtMs, lastFailure }: JobDetails): JobFailure | undefined {
+function lastFailureOf({ state, host, startedAtMs, lastFailure }: JobDetails): JobFailure | undefined {
   if (state !== 'running') return lastFailure
   return { message: 'the process died, or lost its lock or its access to the cluster', host, startedAtMs }
+}
+
+/** The details of a new attempt, which holds the id's lock with `lease`. */
+export function nextDetails(
+  start: Pick<JobAttempt, 'host' | 'pid' | 'startedAtMs'>,
+  token: number,
+  lease: bigint,
+  earlier: JobDetails | undefined,
+): JobDetails {
+  // If it is done but has no record, the job was forgotten.
+  const unfinished = earlier?.state === 'done' ? undefined : earlier
+  return {
+    state: 'running',
+    token,
+    lock: lease.toString(16),
+    attempts: (unfinished?.attempts ?? 0) + 1,
+    ...start,
+    lastFailure: unfinished && lastFailureOf(unfinished),
+  }
+}
+
+/**
+ * The details of a failed attempt, and a form for a full quota that is shorter than what it replaces. Left as running,
+ * the attempt would be listed as having died.
+ */
+export function failureNotes(details: JobDetails, message: string): [full: JobDetails, brief: JobDetails] {
+  const { host, startedAtMs } = details
+  return [
+    { ...details, lastFailure: { message: message.slice(0, MAX_MESSAGE_LENGTH), host, startedAtMs } },
+    { ...details, durationMs: undefined, lastFailure: undefined },
+  ]
 }
 
 /** A job that has been started, and is still remembered. */

@@ -1,5 +1,7 @@
 // The transactions that start and finish a job. job-record.ts describes its keys. A list of locks has the id's first,
 // and then the named one, if any.
+import type { BalsaError } from '../errors.ts'
+import type { ErrorDetail } from './error-detail.ts'
 import { type JobDetails, TOKEN_IS_REVISION } from './job-record.ts'
 import {
   type Branch,
@@ -8,6 +10,8 @@ import {
   type Holder,
   isAdmitted,
   isEmpty,
+  isHeld,
+  isUnchanged,
   joinTransaction,
   type NewWaiter,
   only,
@@ -22,6 +26,9 @@ const MAX_TOKEN_DIGITS = 16
 
 /** The value of the id's lock. It reserves the bytes of the record. */
 export const JOB_LOCK_VALUE = 'job'.padEnd('done'.length + MAX_TOKEN_DIGITS)
+
+/** Replaces that value once the Locks service has decided that the holder runs the job. */
+export const STARTED_LOCK_VALUE = 'job started'.padEnd(JOB_LOCK_VALUE.length)
 
 /** The store's keys of a job, and its retention, which may be Infinity. */
 export interface StoredJob {
@@ -86,14 +93,8 @@ export function startTransaction(
   details: JobDetails,
   replaced: number,
 ): Transaction {
-  const isUnchanged: Condition = {
-    ...only(job.detailsKey),
-    subject: 'modRevision',
-    comparison: 'equal',
-    with: replaced,
-  }
   return {
-    conditions: [...locks.flatMap(whileHeld), hasNoRecord(job), isUnchanged],
+    conditions: [...locks.flatMap(whileHeld), hasNoRecord(job), isUnchanged(job.detailsKey, replaced)],
     then: [putDetails(job, details), getStep(job.detailsKey)],
     otherwise: locks.map(({ key }) => getStep(key)),
   }
@@ -139,10 +140,7 @@ export function existingRecordIn({ succeeded, results }: Branch): KeyEntry | und
 
 /** Whether each lock was still held, according to the result of a record, or of a start that failed. */
 export function heldIn(locks: readonly Holder[], { results }: Branch): boolean[] {
-  return locks.map(({ lease, token }, i) => {
-    const entry = entryIn(results[i])
-    return entry?.createRevision === token && entry.lease === lease
-  })
+  return locks.map((lock, i) => isHeld(lock, entryIn(results[i])))
 }
 
 export function failureTransaction(job: StoredJob, final: FinalDetails): Transaction {
@@ -160,7 +158,7 @@ function unlessSuperseded(job: StoredJob, { startRevision }: FinalDetails, step:
   }
 }
 
-function hasNoRecord({ recordKey }: StoredJob): Condition {
+export function hasNoRecord({ recordKey }: StoredJob): Condition {
   return isEmpty(only(recordKey))
 }
 
@@ -173,4 +171,18 @@ function putDetails({ detailsKey, rememberMs }: StoredJob, details: JobDetails):
 function encodeDetails(details: JobDetails): Uint8Array {
   const padding = details.token === TOKEN_IS_REVISION ? MAX_TOKEN_DIGITS : 0
   return Buffer.from(JSON.stringify(details) + ' '.repeat(padding))
+}
+
+/**
+ * True if a write may succeed without the details. They need room and permission of their own, a larger value than the
+ * record, and feature level 6.
+ */
+export function refusesOnlyDetails({ code, reason, diagnosis }: BalsaError | ErrorDetail): boolean {
+  if (code === 'PERMISSION_DENIED') return reason !== 'READ_ONLY'
+  return (
+    code === 'INVALID_ARGUMENT' ||
+    reason === 'QUOTA_EXCEEDED' ||
+    reason === 'FEATURE_LEVEL_HELD' ||
+    diagnosis === 'OLDER_RELEASE'
+  )
 }

@@ -1,5 +1,6 @@
 // Tells the holders of a lock from its waiters, for the command line and the console. Nodes list only queues.
 import { InvalidArgumentError } from '../errors.ts'
+import { STARTED_LOCK_VALUE } from './job-transactions.ts'
 import { permitsIn } from './lock-queue.ts'
 import {
   type Contender,
@@ -79,6 +80,7 @@ export function withTidyValue(contender: Contender, permits: number): Contender 
     valueBytes: bytes,
   })
   if (permits > 1 && permitsOf(contender) === permits) return keep(0)
-  const isJob = owner?.isElection !== true && Buffer.from(value).toString().trimEnd() === 'job'
+  const text = Buffer.from(value).toString()
+  const isJob = owner?.isElection !== true && (text.trimEnd() === 'job' || text === STARTED_LOCK_VALUE)
   return isJob ? keep('job'.length) : contender
 }

@@ -1,6 +1,12 @@
 /** The number of keys, or revisions, covered by a waiter's first read. */
 const FIRST_SPAN = 8
 
+/** A waiter reads this many keys each time that one of them leaves. */
+export const MAX_PERMITS = 1000
+
+/** The number of permits depends only on this many bytes of a value. */
+export const MAX_PERMITS_BYTES = 32
+
 /** The keys of a queue that were created in a span of revisions. */
 export interface QueueQuery {
   /** 0: no lower bound. */
@@ -54,5 +60,20 @@ export function permitsValue(permits: number): string {
 
 /** The inverse of `permitsValue`. Any other value belongs to a plain lock or an election. */
 export function permitsIn(value: Uint8Array): number {
-  return Number(/^permits=([1-9]\d*)$/.exec(String.fromCharCode(...value.subarray(0, 32)))?.[1] ?? 1)
+  return Number(
+    /^permits=([1-9]\d*)$/.exec(String.fromCharCode(...value.subarray(0, MAX_PERMITS_BYTES)))?.[1] ?? 1,
+  )
+}
+
+/** A waiter never passes one that states another number of permits, which may expect to be alone. */
+export function isTurn(ahead: readonly { readonly value: Uint8Array }[], permits: number): boolean {
+  return ahead.length < permits && ahead.every(({ value }) => permitsIn(value) === permits)
+}
+
+/** The error message for a caller whose number of permits differs from the holders'. */
+export function permitsMismatch(name: string, held: number, wanted: number): string {
+  return (
+    `lock ${JSON.stringify(name)} is held with permits: ${held}, but this call has ${wanted}; ` +
+    'all its users must pass the same number'
+  )
 }

@@ -1,5 +1,5 @@
 // The transactions that join and leave the queue of a lock or election. Keys are the store's, with any namespace.
-import { permitsIn } from './lock-queue.ts'
+import { isTurn } from './lock-queue.ts'
 import { keyAfter, type KeyRange, prefixEnd, WHOLE_RANGE } from './range.ts'
 import { keyString, type StepResponse } from './transaction.ts'
 import type { Condition, KeyEntry, Step, Transaction } from './types.ts'
@@ -60,25 +60,46 @@ export function joinTransaction(waiter: NewWaiter, hasPreview: boolean): Transac
 /** True if the result of a join proves that it is the waiter's turn. Otherwise, use `findNeighbors`. */
 export function isAdmitted(waiter: NewWaiter, { results: [preview] }: Branch): boolean {
   if (preview?.type !== 'range' || preview.rest?.more === true) return false
-  const { permits } = waiter
   const prefixLength = queueOf(waiter).from.length
-  const ahead = Array.from(preview.entries, (entry) => entry!).filter(
-    ({ key, lease }) => lease !== 0n && keyString(key.subarray(prefixLength)) === lease.toString(16),
+  const ahead = Array.from(preview.entries, (entry) => entry!).filter((entry) =>
+    isWaiterEntry(entry, prefixLength),
   )
-  return ahead.length < permits && ahead.every(({ value }) => permitsIn(value) === permits)
+  return isTurn(ahead, waiter.permits)
+}
+
+/** False for other data under a queue's prefix, and for the waiters of nested queues. */
+export function isWaiterEntry({ key, lease }: KeyEntry, prefixLength: number): boolean {
+  return lease !== 0n && keyString(key.subarray(prefixLength)) === lease.toString(16)
 }
 
 /** Passes the turn on. It succeeds only if the holder still had it. The lease remains to be revoked. */
 export function releaseTransaction(holder: Holder): Transaction {
-  const deletion: Step = { type: 'delete', ...only(holder.key), previous: false }
-  return { conditions: whileHeld(holder), then: [deletion], otherwise: [] }
+  return { conditions: whileHeld(holder), then: [deleteStep(holder.key)], otherwise: [] }
 }
 
-export function whileHeld({ key, lease, token }: Holder): Condition[] {
-  return [
-    { ...only(key), subject: 'createRevision', comparison: 'equal', with: token },
-    { ...only(key), subject: 'lease', comparison: 'equal', with: lease },
-  ]
+export function whileHeld(holder: Holder): Condition[] {
+  return [wasCreatedAt(holder.key, holder.token), hasLease(holder)]
+}
+
+/** Like `whileHeld`, for an entry that has been read. */
+export function isHeld({ lease, token }: Holder, entry: KeyEntry | undefined): boolean {
+  return entry?.createRevision === token && entry.lease === lease
+}
+
+export function wasCreatedAt(key: Uint8Array, revision: number): Condition {
+  return { ...only(key), subject: 'createRevision', comparison: 'equal', with: revision }
+}
+
+export function isUnchanged(key: Uint8Array, modRevision: number): Condition {
+  return { ...only(key), subject: 'modRevision', comparison: 'equal', with: modRevision }
+}
+
+export function hasLease({ key, lease }: WaiterKey): Condition {
+  return { ...only(key), subject: 'lease', comparison: 'equal', with: lease }
+}
+
+export function hasValue(key: Uint8Array, value: Uint8Array): Condition {
+  return { ...only(key), subject: 'value', comparison: 'equal', with: value }
 }
 
 export function only(key: Uint8Array): KeyRange {
@@ -95,6 +116,10 @@ export function putStep(
 ): Step {
   const { key, value, lease, ttlMs } = put
   return { type: 'put', key, value, lease, ttlMs, previous: false }
+}
+
+export function deleteStep(key: Uint8Array): Step {
+  return { type: 'delete', ...only(key), previous: false }
 }
 
 export function getStep(key: Uint8Array): Step {

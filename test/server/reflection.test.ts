@@ -130,7 +130,7 @@ describe('reflection', () => {
 
   it('lists the client services but not the peer service', async () => {
     assert.deepEqual(await client.services(), [
-      ...['balsa.v1.Cluster', 'balsa.v1.Kv'],
+      ...['balsa.v1.Cluster', 'balsa.v1.Kv', 'balsa.v1.Locks'],
       ...['Auth', 'Cluster', 'KV', 'Lease', 'Maintenance', 'Watch'].map((name) => `etcdserverpb.${name}`),
       ...['grpc.health.v1.Health', 'v3electionpb.Election', 'v3lockpb.Lock'],
     ])

@@ -1,7 +1,7 @@
 import { inspect } from 'node:util'
 import { timeOfDay, type Timer } from '../../clock.ts'
 import { BalsaError, isRateLimited, ResourceExhaustedError } from '../../errors.ts'
-import { detailsIn, detailsKey, type JobDetails, lastFailureOf } from '../../wire/job-record.ts'
+import { detailsIn, detailsKey, failureNotes, type JobDetails, nextDetails } from '../../wire/job-record.ts'
 import type { CallOptions } from '../arguments.ts'
 import type { Lock } from '../locks.ts'
 import { keyGoneError } from '../queue.ts'
@@ -19,13 +19,11 @@ import {
   type FinalDetails,
   heldIn,
   recordTransaction,
+  refusesOnlyDetails,
   spareMsOf,
   startTransaction,
   type StoredJob,
 } from '../../wire/job-transactions.ts'
-
-/** Of a failure's message, this many characters are kept. */
-const MAX_MESSAGE_LENGTH = 200
 
 /** The next caller waits while a failure is reported, for at most this many milliseconds. */
 const REPORT_TIMEOUT_MS = 2000
@@ -125,7 +123,7 @@ export class Attempt {
       else for (const lock of this.#missingLocks(outcome)) lock.lose(keyGoneError(lock.key))
       return outcome.succeeded
     } catch (err) {
-      if (!refusesOnlyDetails(err)) throw limitBehind(err) ?? err
+      if (!(err instanceof BalsaError && refusesOnlyDetails(err))) throw limitBehind(err) ?? err
       reporter.log('warn', { job: this.#id, err }, 'running a job without details, because they were refused')
       return true
     }
@@ -157,13 +155,10 @@ export class Attempt {
         timeoutMs: REPORT_TIMEOUT_MS,
       })
     try {
-      const text = failureText(error)
-      const { host, startedAtMs } = details
-      const lastFailure = { message: text.slice(0, MAX_MESSAGE_LENGTH), host, startedAtMs }
-      await write({ ...details, lastFailure }).catch((refusal: BalsaError) => {
+      const [full, brief] = failureNotes(details, failureText(error))
+      await write(full).catch((refusal: BalsaError) => {
         if (refusal.reason !== 'QUOTA_EXCEEDED') throw refusal
-        // This is shorter than what it replaces. Left as running, the attempt would be listed as having died.
-        return write({ ...details, durationMs: undefined, lastFailure: undefined })
+        return write(brief)
       })
     } catch (err) {
       reporter.log('warn', { job: this.#id, err }, 'could not note the failure of a job')
@@ -272,33 +267,8 @@ export function newDetails(
   lease: bigint,
   earlier: JobDetails | undefined,
 ): JobDetails {
-  // If it is done but has no record, the job was forgotten.
-  const unfinished = earlier?.state === 'done' ? undefined : earlier
-  return {
-    state: 'running',
-    token,
-    lock: lease.toString(16),
-    attempts: (unfinished?.attempts ?? 0) + 1,
-    ...(process?.() ?? { host: '', pid: 0 }),
-    startedAtMs: Math.round(timeOfDay(clock)),
-    lastFailure: unfinished && lastFailureOf(unfinished),
-  }
-}
-
-/**
- * True if a write may succeed without the details. They need room and permission of their own, a larger value than the
- * record, and feature level 6.
- */
-function refusesOnlyDetails(error: unknown): boolean {
-  if (!(error instanceof BalsaError)) return false
-  const { code, reason, diagnosis } = error
-  if (code === 'PERMISSION_DENIED') return reason !== 'READ_ONLY'
-  return (
-    code === 'INVALID_ARGUMENT' ||
-    reason === 'QUOTA_EXCEEDED' ||
-    reason === 'FEATURE_LEVEL_HELD' ||
-    diagnosis === 'OLDER_RELEASE'
-  )
+  const start = { ...(process?.() ?? { host: '', pid: 0 }), startedAtMs: Math.round(timeOfDay(clock)) }
+  return nextDetails(start, token, lease, earlier)
 }
 
 /** The refusal that a write got until its timeout, as at the lease limit. That is no outage to wait out. */

@@ -1,5 +1,5 @@
 import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
-import { detailsKey, recordKey, tokenIn } from '../../wire/job-record.ts'
+import { detailsKey, foreignRecord, recordKey, tokenIn } from '../../wire/job-record.ts'
 import type { CallOptions } from '../arguments.ts'
 import type { QueueClient } from '../queue.ts'
 import type { Entry } from '../results.ts'
@@ -24,9 +24,7 @@ export function storedJob(namespace: Namespace, id: string, rememberMs: number):
 export function isRecord(id: string, entry: { readonly value: Uint8Array } | undefined): boolean {
   if (entry === undefined) return false
   if (tokenIn(entry.value) !== undefined) return true
-  throw new InvalidArgumentError(
-    `the key ${JSON.stringify(recordKey(id))} exists, but is not the record of a job; use another id, or delete the key`,
-  )
+  throw new InvalidArgumentError(foreignRecord(id))
 }
 
 export async function isDone(client: JobClient, id: string, call: CallOptions): Promise<boolean> {

@@ -10,6 +10,7 @@ import { Attempt, type AttemptDeps } from './attempt.ts'
 import { checkJobId, isDone, type JobClient } from './keys.ts'
 import { NO_PROGRESS, openJob } from './opening.ts'
 import type { Place } from '../join.ts'
+import { DEFAULT_REMEMBER_MS } from '../../wire/job-record.ts'
 import { JOB_LOCK_VALUE } from '../../wire/job-transactions.ts'
 
 export interface OnceOptions extends Omit<LockOptions, 'permits'> {
@@ -38,8 +39,6 @@ const ONCE_OPTIONS = new Set<string>([
   'signal',
   'stopSignal',
 ] satisfies (keyof OnceOptions)[])
-
-const DEFAULT_REMEMBER_MS = 24 * 3_600_000
 
 /** @internal */
 export interface OnceDeps {

@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { KeyQueue, BlockingCaller } from '../../../src/api/etcd/coordination/key-queue.ts'
+import { EtcdQueue } from '../../../src/api/etcd/coordination/queue.ts'
+import { BlockingCaller } from '../../../src/api/queue/blocking-caller.ts'
 import { guardsOf } from '../../requests/support/router.ts'
 import type { EtcdNode } from '../../../src/api/etcd/node.ts'
 import { encodedRead, type ReadRequest } from '../../../src/wire/reads.ts'
 import { rangeResponse } from '../../../src/wire/unary/reads.ts'
 
-const PLACE = { key: Buffer.from('q/1f'), revision: 5, lease: 0x1fn }
+const PLACE = { key: Buffer.from('q/1f'), token: 5, seenAt: 5, isNew: true, lease: 0x1fn }
 
 /**
  * A node that has applied everything up to a revision, while its leader is further ahead. It records its requests.
@@ -17,7 +18,7 @@ function nodeAt(revision: number): { readonly node: EtcdNode; readonly asked: st
   const read = ({ consistency }: ReadRequest) => {
     asked.push(consistency)
     const seen = consistency === 'stale' ? revision : 9
-    const entries = seen < PLACE.revision ? [] : [own]
+    const entries = seen < PLACE.token ? [] : [own]
     return Promise.resolve(
       encodedRead(Buffer.from(rangeResponse.encode({ revision: seen, entries, rest: undefined }))),
     )
@@ -33,7 +34,7 @@ describe('a queue entry', () => {
       [4, 9, ['stale', 'linearizable']],
     ] as const) {
       const { node, asked } = nodeAt(revision)
-      assert.equal(await new KeyQueue(node, Buffer.from('q')).wait(PLACE, caller), seen)
+      assert.equal(await new EtcdQueue(node, Buffer.from('q')).wait(PLACE, caller), seen)
       assert.deepEqual(asked, reads)
     }
   })

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { KeyQueue, BlockingCaller } from '../../../src/api/etcd/coordination/key-queue.ts'
+import { EtcdQueue } from '../../../src/api/etcd/coordination/queue.ts'
+import { BlockingCaller } from '../../../src/api/queue/blocking-caller.ts'
 import { guardsOf } from '../../requests/support/router.ts'
 import type { EtcdNode } from '../../../src/api/etcd/node.ts'
 import { KeySpace } from '../../../src/kv/key-space.ts'
@@ -72,7 +73,7 @@ describe('a long queue', () => {
       const entries = keys.map((key) => replica.machine.get(key))
       return Promise.resolve(range === undefined ? { entries } : encodedRead(encoded(replica, range)))
     }
-    const queue = new KeyQueue({ isCurrent: true, store: { read } } as unknown as EtcdNode, bytes('q'))
+    const queue = new EtcdQueue({ isCurrent: true, store: { read } } as unknown as EtcdNode, bytes('q'))
     const caller = new BlockingCaller({}, guardsOf())
     const places = Array.from({ length: WAITERS }, (_, i) => {
       if (i % 100 === 0) for (let other = 0; other < 100; other++) replica.put('other', '')
@@ -81,7 +82,8 @@ describe('a long queue', () => {
     const visits = await visitsOf(async () => {
       let previous: number | undefined
       for (const place of places) {
-        assert.equal(await queue.wait(place, caller), replica.machine.revision)
+        const waiter = { ...place, token: place.revision, seenAt: place.revision, isNew: true }
+        assert.equal(await queue.wait(waiter, caller), replica.machine.revision)
         previous = (await queue.head(caller, previous)).entry?.createRevision
         assert.equal(previous, place.revision)
         replica.run({ type: 'delete', key: place.key })

@@ -6,7 +6,9 @@ import { EtcdError } from '../errors.ts'
 import { uint } from '../kv/ranges.ts'
 import { leaseIdForPut } from '../lease.ts'
 import type { EtcdNode } from '../node.ts'
-import { isWaiter, KeyQueue, BlockingCaller, type Waiter } from './key-queue.ts'
+import type { Holder } from '../../../wire/lock-transactions.ts'
+import { BlockingCaller } from '../../queue/blocking-caller.ts'
+import { EtcdQueue, isWaiter } from './queue.ts'
 import { type MethodHandler, serverStreamHandler, type EtcdStream } from '../calls.ts'
 
 const NOT_LEADER = new EtcdError(status.UNKNOWN, 'election: not leader')
@@ -37,27 +39,24 @@ export function electionMethods(node: EtcdNode): Readonly<Record<string, MethodH
     ) {
       const { name, value } = request
       const blockingCaller = new BlockingCaller(caller, node.deps.guards)
-      const queue = new KeyQueue(node, name)
-      const waiter = await queue.join(leaseIdForPut(request.lease), value, blockingCaller)
-      // The caller may have campaigned earlier with a different value.
-      if (waiter.value !== undefined && Buffer.compare(waiter.value, value) !== 0)
-        await queue.change(waiter, putStep(waiter, value), blockingCaller)
+      const queue = new EtcdQueue(node, name)
+      const waiter = await queue.join(leaseIdForPut(request.lease), blockingCaller, value)
       if ((await queue.wait(waiter, blockingCaller)) === undefined) throw NOT_LEADER
       const { key, lease } = waiter
       return {
         header: node.header(),
-        leader: { name, key, rev: waiter.revision, lease: String(lease) },
+        leader: { name, key, rev: waiter.token, lease: String(lease) },
       }
     },
     async Proclaim({ leader, value }: LeaderKeyRequest & { readonly value: Uint8Array }, caller) {
       const waiter = waiterOf(leader)
-      const queue = new KeyQueue(node, leader!.name)
+      const queue = new EtcdQueue(node, leader!.name)
       const { succeeded, revision } = await queue.change(waiter, putStep(waiter, value), caller)
       if (!succeeded) throw NOT_LEADER
       return { header: node.header(revision) }
     },
     async Leader({ name }: ElectionRequest, caller) {
-      const { entry, revision } = await new KeyQueue(node, name).head(caller)
+      const { entry, revision } = await new EtcdQueue(node, name).head(caller)
       if (entry === undefined) throw NO_LEADER
       return { header: node.header(revision), kv: keyValueOf(entry) }
     },
@@ -65,7 +64,7 @@ export function electionMethods(node: EtcdNode): Readonly<Record<string, MethodH
       const waiter = waiterOf(leader)
       const { key } = waiter
       const deletion = { type: 'delete', from: key, to: keyAfter(key), previous: false } as const
-      const { revision } = await new KeyQueue(node, leader!.name).change(waiter, deletion, caller)
+      const { revision } = await new EtcdQueue(node, leader!.name).change(waiter, deletion, caller)
       return { header: node.header(revision) }
     },
   }
@@ -88,7 +87,7 @@ export function observeHandler(node: EtcdNode, method: Method): (stream: EtcdStr
     'read',
     async ({ name }: ElectionRequest, caller, send) => {
       const blockingCaller = new BlockingCaller(caller, node.deps.guards)
-      const queue = new KeyQueue(node, name)
+      const queue = new EtcdQueue(node, name)
       // Returns no value, which each observer would hold for as long as the leader stays.
       const sendHead = async (previous: number | undefined) => {
         const { entry, revision } = await queue.head(blockingCaller, previous)
@@ -109,13 +108,13 @@ export function observeHandler(node: EtcdNode, method: Method): (stream: EtcdStr
   )
 }
 
-function waiterOf(leader: LeaderKey | null): Waiter {
+function waiterOf(leader: LeaderKey | null): Holder {
   if (leader === null) throw NO_LEADER_KEY
   // A negative revision must match no key, so map it to the maximum revision, which matches none either.
-  const revision = leader.rev.startsWith('-') ? Number.MAX_SAFE_INTEGER : uint(leader.rev)
-  return { key: leader.key, revision, lease: leaseIdForPut(leader.lease) }
+  const token = leader.rev.startsWith('-') ? Number.MAX_SAFE_INTEGER : uint(leader.rev)
+  return { key: leader.key, token, lease: leaseIdForPut(leader.lease) }
 }
 
-function putStep({ key, lease }: Waiter, value: Uint8Array) {
+function putStep({ key, lease }: Holder, value: Uint8Array) {
   return { type: 'put', key, value, lease, previous: false } as const
 }

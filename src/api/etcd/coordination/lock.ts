@@ -1,9 +1,9 @@
 import { status } from '../../../rpc/status.ts'
-import { NO_BYTES } from '../../../wire/protobuf.ts'
+import { BlockingCaller } from '../../queue/blocking-caller.ts'
 import { EtcdError } from '../errors.ts'
 import { leaseIdForPut } from '../lease.ts'
 import type { EtcdNode } from '../node.ts'
-import { KeyQueue, BlockingCaller } from './key-queue.ts'
+import { EtcdQueue } from './queue.ts'
 import type { MethodHandler } from '../calls.ts'
 
 const EXPIRED = new EtcdError(status.UNKNOWN, 'mutex: session is expired')
@@ -13,8 +13,8 @@ export function lockMethods(node: EtcdNode): Readonly<Record<string, MethodHandl
   return {
     async Lock(request: { readonly name: Uint8Array; readonly lease: string }, caller) {
       const blockingCaller = new BlockingCaller(caller, node.deps.guards)
-      const queue = new KeyQueue(node, request.name)
-      const waiter = await queue.join(leaseIdForPut(request.lease), NO_BYTES, blockingCaller)
+      const queue = new EtcdQueue(node, request.name)
+      const waiter = await queue.join(leaseIdForPut(request.lease), blockingCaller)
       const revision = await queue.wait(waiter, blockingCaller)
       if (revision === undefined) throw EXPIRED
       return { header: node.header(revision), key: waiter.key }

@@ -1,0 +1,36 @@
+import { DEFAULT_REMEMBER_MS, detailsKey, recordKey } from '../../../wire/job-record.ts'
+import { refusesOnlyDetails, type StoredJob } from '../../../wire/job-transactions.ts'
+import { waiterKey } from '../../../wire/lock-transactions.ts'
+import type { StartJobRequest } from '../../../wire/unary/locks.ts'
+import { checkWaiter } from './lock.ts'
+import { CallError, invalidCall } from './store.ts'
+
+/** A job, with one caller's keys in the queues of its locks. */
+export interface Job extends StoredJob {
+  readonly request: StartJobRequest
+  readonly idKey: Uint8Array
+  readonly namedKey: Uint8Array | undefined
+}
+
+/** Throws CallError if the request is invalid. */
+export function jobOf(request: StartJobRequest): Job {
+  const { id, lease, lock, rememberForever, rememberMs } = request
+  checkWaiter('id', id, lease)
+  if (lock === id) throw invalidCall("a job's lock must have a name that differs from the job's id")
+  if (rememberForever && rememberMs > 0)
+    throw invalidCall('set either remember_ms or remember_forever, not both')
+  return {
+    request,
+    recordKey: Buffer.from(recordKey(id)),
+    detailsKey: Buffer.from(detailsKey(id)),
+    rememberMs: rememberForever ? Infinity : rememberMs || DEFAULT_REMEMBER_MS,
+    idKey: Buffer.from(waiterKey(id, lease)),
+    namedKey: lock === '' ? undefined : Buffer.from(waiterKey(lock, lease)),
+  }
+}
+
+/** Rethrows an error, unless the job can go on without its details. */
+export function skipDetails(error: unknown): undefined {
+  if (!(error instanceof CallError && refusesOnlyDetails(error.detail))) throw error
+  return undefined
+}

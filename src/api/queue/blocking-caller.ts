@@ -1,0 +1,40 @@
+import type { RequiredPermissions } from '../../kv/access/permissions.ts'
+import type { CallGuard, CallGuards } from '../../requests/call-guard.ts'
+import type { Caller } from '../../rpc/message-stream.ts'
+
+/** A caller whose request may block for a long time. */
+export class BlockingCaller implements Caller {
+  readonly peerName: string | undefined
+  readonly authorization: string | undefined
+  readonly address: string | undefined
+  readonly account: Caller['account']
+  readonly span: Caller['span']
+  readonly trace: Caller['trace']
+  readonly needsLeader: boolean
+  cancelled: boolean
+  readonly #guards: CallGuards
+  #guard: CallGuard | undefined
+
+  constructor(caller: Caller, guards: CallGuards) {
+    this.peerName = caller.peerName
+    this.authorization = caller.authorization
+    this.address = caller.address
+    this.account = caller.account
+    this.span = caller.span
+    this.trace = caller.trace
+    this.needsLeader = caller.needsLeader === true
+    this.cancelled = caller.cancelled === true
+    this.#guards = guards
+    caller.onCancel?.(() => {
+      this.cancelled = true
+      this.#guard?.cancel()
+    })
+  }
+
+  /** Opens the guard for the call's next wait. It also refuses if the caller cancels. */
+  guard(needs: RequiredPermissions): CallGuard {
+    this.#guard = this.#guards.open(this, 'strict', needs)
+    if (this.cancelled) this.#guard.cancel()
+    return this.#guard
+  }
+}

@@ -1,0 +1,213 @@
+import type { CallGuard } from '../../requests/call-guard.ts'
+import type { Caller } from '../../rpc/message-stream.ts'
+import {
+  findNeighbors,
+  isTurn,
+  MAX_PERMITS_BYTES,
+  permitsIn,
+  type QueuePage,
+  type QueueQuery,
+} from '../../wire/lock-queue.ts'
+import {
+  deleteStep,
+  entryIn,
+  getStep,
+  type Holder,
+  isEmpty,
+  isUnchanged,
+  only,
+  putStep,
+  wasCreatedAt,
+} from '../../wire/lock-transactions.ts'
+import { keyAfter, type KeyRange, prefixEnd, type RangeQuery, WHOLE_RANGE } from '../../wire/range.ts'
+import { keyString } from '../../wire/transaction.ts'
+import type { Condition, KeyEntry, Step } from '../../wire/types.ts'
+import type { BlockingCaller } from './blocking-caller.ts'
+import { changesOf } from './changes.ts'
+import type { QueueHost } from './host.ts'
+
+/** A caller's position in a queue. */
+export interface Waiter extends Holder {
+  /** The revision at which this call saw the key. */
+  readonly seenAt: number
+  /** True if this call created the key. */
+  readonly isNew: boolean
+}
+
+/** The points in which the APIs differ. */
+export interface QueueRules {
+  /** False for the other keys under the name. */
+  readonly isWaiter: (entry: KeyEntry, prefixLength: number) => boolean
+  /** Default: a caller waits until it is alone, whatever the others state. */
+  readonly permits?: number
+  /** By default, a caller notices that its key is gone only when its turn would have come, as in etcd. */
+  readonly watchesOwnKey?: boolean
+  /** A caller can join only while these hold. */
+  readonly conditions?: readonly Condition[]
+  /** Steps that run whenever the caller's key is created or withdrawn. */
+  readonly reset?: readonly Step[]
+}
+
+/** Unless it is the caller's turn, its key is gone. */
+export type WaitResult =
+  | { readonly type: 'turn'; readonly revision: number }
+  | { readonly type: 'lost' | 'busy' }
+  | { readonly type: 'mismatch'; readonly permits: number }
+
+/**
+ * The queue of a lock or election, for callers that let a node wait for them: keys with a common prefix, each attached
+ * to its caller's lease. The oldest is at the head. Client libraries create the same keys themselves.
+ *
+ * A call may be repeated at another node while its first try is still running, and their writes may be applied in any
+ * order. So a key is withdrawn only on a condition which proves that no other try has been granted the lock.
+ */
+export class KeyQueue {
+  readonly range: KeyRange
+  readonly #host: QueueHost
+  readonly #rules: QueueRules
+
+  constructor(host: QueueHost, name: Uint8Array, rules: QueueRules) {
+    const from = Buffer.concat([name, Buffer.from('/')])
+    this.range = { from, to: prefixEnd(from) }
+    this.#host = host
+    this.#rules = rules
+  }
+
+  /**
+   * Joins the back of the queue, or resumes the lease's place in it. Resolves to `taken` if the key is in use for
+   * something else, and to `declined` if the rules' conditions do not hold.
+   *
+   * @param resume maps the value of the lease's existing key to its next one, or to undefined if it is not this caller's
+   */
+  async join(
+    lease: bigint,
+    value: Uint8Array,
+    caller: Caller,
+    resume: (existing: Uint8Array) => Uint8Array | undefined,
+  ): Promise<Waiter | 'taken' | 'declined'> {
+    const { conditions = [], reset = [] } = this.#rules
+    const key = Buffer.concat([this.range.from, Buffer.from(lease.toString(16))])
+    const creation = {
+      conditions: [isEmpty(only(key)), ...conditions],
+      then: [putStep({ key, value, lease }), ...reset],
+      otherwise: [getStep(key)],
+    }
+    for (;;) {
+      const { succeeded, revision, results } = await this.#host.transact(creation, caller)
+      if (succeeded) return { key, lease, token: revision, seenAt: revision, isNew: true }
+      const entry = entryIn(results[0])
+      if (entry === undefined) return 'declined'
+      const next = entry.lease === lease ? resume(entry.value) : undefined
+      if (next === undefined) return 'taken'
+      const waiter = { key, lease, token: entry.createRevision, seenAt: revision, isNew: false }
+      if (entry.version > 1 && Buffer.compare(next, entry.value) === 0) return waiter
+      // After this write, the call that created the key can no longer withdraw it.
+      const put = putStep({ key, value: next, lease })
+      if (await this.#runIf([isUnchanged(key, entry.modRevision)], [put], caller)) return waiter
+    }
+  }
+
+  /** Waits for the caller's turn. Rejects if it cancels or loses access, or the node stops. The key then remains. */
+  async wait(waiter: Waiter, caller: BlockingCaller, noWait = false): Promise<WaitResult> {
+    const { permits, watchesOwnKey } = this.#rules
+    using guard = caller.guard({ read: [this.range], write: [only(waiter.key)] })
+    // The key was just confirmed, so this node has it and all earlier ones, unless the leader runs an older release.
+    let found = await this.#neighbors(waiter, caller, true)
+    if (found.revision < waiter.seenAt) found = await this.#neighbors(waiter, caller)
+    for (; ; found = await this.#neighbors(waiter, caller)) {
+      const { ahead, revision } = found
+      if (guard.refusal !== undefined) throw this.#host.errorOf(guard.refusal, caller)
+      if (!found.own.some(({ key }) => Buffer.compare(key, waiter.key) === 0)) return { type: 'lost' }
+      if (isTurn(ahead, permits ?? 1)) return { type: 'turn', revision }
+      const refusal = (await this.#mismatch(ahead, caller)) ?? (noWait ? { type: 'busy' } : undefined)
+      if (refusal === undefined) {
+        const keys = [...ahead, ...(watchesOwnKey ? [waiter] : [])].map(({ key }) => key)
+        await this.#untilOneLeaves(keys, revision, caller, guard)
+      } else if (await this.#withdrawBehind(ahead, waiter, caller)) return refusal
+    }
+  }
+
+  /**
+   * Deletes the key that a failed call has created, unless another try has resumed it. A caller who has lost access
+   * cannot, so the node then does it on its own behalf. If that fails too, the key expires with its lease.
+   */
+  async leave({ key, token, isNew }: Waiter, caller: Caller): Promise<void> {
+    if (!isNew) return
+    const withdrawAs = (who: Caller): Promise<boolean> => this.#withdraw(key, [isUnchanged(key, token)], who)
+    // The delete must wait for a leader even if the call was canceled.
+    const { account, address, authorization, peerName, span } = caller
+    await withdrawAs({ account, address, authorization, peerName, span })
+      .catch(() => withdrawAs({ isNode: true }))
+      .catch(() => {})
+  }
+
+  /** Leaves only if those ahead are all still there. Otherwise, another try may have been granted the lock. */
+  #withdrawBehind(ahead: readonly KeyEntry[], { key, token }: Waiter, caller: Caller): Promise<boolean> {
+    const isBlocked = ahead.map((entry) => isUnchanged(entry.key, entry.modRevision))
+    return this.#withdraw(key, [wasCreatedAt(key, token), ...isBlocked], caller)
+  }
+
+  #withdraw(key: Uint8Array, conditions: readonly Condition[], caller: Caller): Promise<boolean> {
+    return this.#runIf(conditions, [deleteStep(key), ...(this.#rules.reset ?? [])], caller)
+  }
+
+  async #runIf(conditions: readonly Condition[], then: readonly Step[], caller: Caller): Promise<boolean> {
+    return (await this.#host.transact({ conditions, then, otherwise: [] }, caller)).succeeded
+  }
+
+  /** The first in line decides the number of permits, so that one mistaken caller does not fail those behind it. */
+  async #mismatch(ahead: readonly KeyEntry[], caller: Caller): Promise<WaitResult | undefined> {
+    const { permits } = this.#rules
+    if (permits === undefined || ahead.every(({ value }) => permitsIn(value) === permits)) return undefined
+    const query = { minCreateRevision: 0, maxCreateRevision: ahead[0]!.createRevision, limit: 0 }
+    const { entries } = await this.#read(query, caller, false)
+    const [first] = entries.filter(this.#isWaiter).sort((a, b) => a.createRevision - b.createRevision)
+    const stated = first === undefined ? permits : permitsIn(first.value)
+    return stated === permits ? undefined : { type: 'mismatch', permits: stated }
+  }
+
+  /** Also resolves if changes were compacted before they were delivered. */
+  async #untilOneLeaves(
+    keys: readonly Uint8Array[],
+    seenAt: number,
+    caller: Caller,
+    guard: CallGuard,
+  ): Promise<void> {
+    const names = new Set(keys.map((key) => keyString(key)))
+    const ranges = keys.length > 2 ? [this.range] : keys.map(only)
+    try {
+      for await (const { entry } of changesOf(this.#host, ranges, seenAt + 1, caller, guard))
+        if (names.has(keyString(entry.key)) && !this.#isWaiter(entry)) return
+    } catch (error) {
+      if (error !== this.#host.errors.compacted) throw error
+    }
+  }
+
+  readonly #isWaiter = (entry: KeyEntry): boolean => this.#rules.isWaiter(entry, this.range.from.length)
+
+  #neighbors({ token }: Waiter, caller: Caller, isLocal = false): ReturnType<typeof findNeighbors<KeyEntry>> {
+    const read = (query: QueueQuery): Promise<QueuePage<KeyEntry>> => this.#read(query, caller, isLocal)
+    return findNeighbors(token, read, this.#isWaiter, this.#rules.permits)
+  }
+
+  async #read(query: QueueQuery, caller: Caller, isLocal: boolean): Promise<QueuePage<KeyEntry>> {
+    const consistency = isLocal ? 'stale' : 'linearizable'
+    const keysOnly = this.#rules.permits === undefined
+    let range: RangeQuery = { ...WHOLE_RANGE, ...this.range, ...query, keysOnly }
+    const entries: KeyEntry[] = []
+    for (let revision = 0; ;) {
+      const page = await this.#host.read({ keys: [], range, consistency, revision }, caller)
+      revision = page.revision
+      for (const entry of page.entries) entries.push(withoutBulk(entry!))
+      if (page.rest?.more !== true || entries.length >= (query.limit || Infinity))
+        return { entries, revision }
+      range = { ...range, from: keyAfter(entries.at(-1)!.key) }
+    }
+  }
+}
+
+/** Copies only what a waiter needs, so that it does not keep a page of large values in memory. */
+function withoutBulk(entry: KeyEntry): KeyEntry {
+  const value = Uint8Array.from(entry.value.subarray(0, MAX_PERMITS_BYTES))
+  return { ...entry, key: Uint8Array.from(entry.key), value }
+}
