@@ -7,6 +7,7 @@ const PARTS = [
   'src',
   'test',
   'campaigns',
+  'api',
   'protos',
   'scripts',
   'docs',

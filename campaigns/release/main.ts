@@ -254,6 +254,9 @@ async function checkLists(): Promise<void> {
   await run(['sha256sum', '--check', 'SHA256SUMS'], process.env, RELEASE)
   const listed = readFileSync(join(RELEASE, 'SHA256SUMS'), 'utf8').match(/\S+$/gm) ?? []
   assert.deepEqual([...listed, 'SHA256SUMS'].sort(), readdirSync(RELEASE).sort())
+  const archive = listed.find((name) => name.startsWith('balsa-protos-'))!
+  const protos = await run(['tar', '-tzf', archive], process.env, RELEASE)
+  for (const path of ['api/balsa.proto', 'protos/balsa/v1/kv.proto']) assert.ok(protos.includes(path), path)
   const { components } = JSON.parse(readFileSync(join(RELEASE, 'sbom.cdx.json'), 'utf8')) as {
     components: { name: string }[]
   }

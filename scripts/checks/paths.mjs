@@ -38,7 +38,7 @@ const KUBERNETES = ['campaigns/kubernetes/', 'deploy/helm/']
 /** @type {Readonly<Record<string, readonly string[]>>} by the name of the check */
 export const PATHS = {
   test: [
-    ...['src/', 'protos/', 'bench/', 'explore/', 'scripts/', 'deploy/', 'docs/', '**/*.md', ...BUILD],
+    ...['src/', 'api/', 'protos/', 'bench/', 'explore/', 'scripts/', 'deploy/', 'docs/', '**/*.md', ...BUILD],
     ...['.ci/', '.github/', '.gitattributes', '.gitignore', '.dependency-cruiser.mjs', ...IMAGE],
     ...['test/', `!${SLOW_TESTS}`, ...NO_SUITES],
   ],
@@ -143,6 +143,7 @@ export const PATHS = {
   'compare-etcd': ['campaigns/compare-etcd/', ...ETCD_API, 'src/kv/', 'src/watch/'],
   'move-etcd': ['campaigns/move-etcd/', ...RECOVERY_COMMANDS, 'src/backup/etcd-snapshot/'],
   interop: ['campaigns/interop/', 'src/rpc/', 'protos/', 'src/server/reflection.ts'],
+  protos: ['campaigns/protos/', 'campaigns/release/previous.ts', 'protos/', 'api/'],
   compat: [
     'campaigns/compat/',
     ...ETCD_API,

@@ -89,6 +89,16 @@ function writeArtifacts(work, out) {
   ]
   const chart = run('tar', [...fixed, '-cf', '-', '-C', 'deploy/helm', 'balsa'])
   writeFileSync(join(out, `balsa-chart-${version}.tgz`), gzipSync(chart))
+  const protos = run('tar', [
+    ...fixed,
+    '-cf',
+    '-',
+    `--transform=s,^,balsa-protos-${version}/,`,
+    'LICENSE',
+    'api',
+    'protos',
+  ])
+  writeFileSync(join(out, `balsa-protos-${version}.tar.gz`), gzipSync(protos))
   const components = componentsOf(ROOT, nodePackage(process.arch))
   const notices = noticesOf(components)
   writeFileSync(join(out, 'NOTICES.txt'), notices)

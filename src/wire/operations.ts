@@ -5,6 +5,7 @@ import {
   bool,
   bytes,
   converted,
+  type FieldType,
   list,
   mapped,
   messageOf,
@@ -243,7 +244,7 @@ export interface Condition extends KeyRange {
 }
 
 /** The value that a condition compares with. */
-type Operand = {
+export type Operand = {
   readonly [Subject in ConditionSubject]: {
     readonly type: Subject
     readonly with: Subject extends 'value' | 'integer'
@@ -271,37 +272,43 @@ const comparison = leveledEnum<Comparison>(
   },
 )
 
-const condition: MessageType<Condition> = converted(
-  leveled<Omit<Condition, 'subject' | 'with'> & { readonly operand: Operand }>({
-    from: [1, bytes, First],
-    to: [2, optional(bytes), First],
-    comparison: [3, comparison, First],
-    operand: leveledOneOf<Operand>(
-      {
-        value: [4, bytes, First, 'with'],
-        version: [5, uint, First, 'with'],
-        createRevision: [6, uint, First, 'with'],
-        modRevision: [7, uint, First, 'with'],
-        lease: [8, leaseId, First, 'with'],
-        integer: [9, bytes, Bounds, 'with'],
-      },
-      { needed: UNKNOWN_CONDITION },
-    ),
-  }),
-  ({ from, to, comparison, subject, with: value }: Condition) => ({
-    from,
-    to,
-    comparison,
-    operand: { type: subject, with: value } as Operand,
-  }),
-  ({ from, to, comparison, operand }) => ({
-    from,
-    to,
-    comparison,
-    subject: operand.type,
-    with: operand.with,
-  }),
-)
+/** @param aliases other encodings of an operand, which are only decoded */
+export function conditionWith(
+  aliases: Readonly<Record<string, readonly [number, FieldType<Operand>, Level]>>,
+): MessageType<Condition> {
+  return converted(
+    leveled<Omit<Condition, 'subject' | 'with'> & { readonly operand: Operand }>({
+      from: [1, bytes, First],
+      to: [2, optional(bytes), First],
+      comparison: [3, comparison, First],
+      operand: leveledOneOf<Operand>(
+        {
+          value: [4, bytes, First, 'with'],
+          version: [5, uint, First, 'with'],
+          createRevision: [6, uint, First, 'with'],
+          modRevision: [7, uint, First, 'with'],
+          lease: [8, leaseId, First, 'with'],
+          integer: [9, bytes, Bounds, 'with'],
+          ...aliases,
+        },
+        { needed: UNKNOWN_CONDITION },
+      ),
+    }),
+    ({ from, to, comparison, subject, with: value }: Condition) => ({
+      from,
+      to,
+      comparison,
+      operand: { type: subject, with: value } as Operand,
+    }),
+    ({ from, to, comparison, operand }) => ({
+      from,
+      to,
+      comparison,
+      subject: operand.type,
+      with: operand.with,
+    }),
+  )
+}
 
 /**
  * A step of a transaction. Each sees the effects of those before it. `keepsValue`, `keepsLease` and `revision` are valid only with
@@ -388,23 +395,7 @@ interface NestedStep extends Transaction {
   readonly type: 'transaction'
 }
 
-const nestedStep: MessageType<NestedStep> = depthLimited(
-  leveled<NestedStep>(() => ({ type: 'transaction', ...TRANSACTION })),
-)
-
 type EncodedStep = Step | PutWithTtlStep | IncrementOperation
-
-const steps = leveledOneOf<EncodedStep>(
-  {
-    put: [1, putStep, First],
-    delete: [2, deleteStep, First],
-    range: [3, rangeStep, First],
-    transaction: [4, nestedStep, First],
-    putWithTtl: [5, putWithTtlStep, EtcdRules],
-    increment: [6, increment, Counters],
-  },
-  { once: 'a step', needed: 'a transaction has an unknown step' },
-)
 
 function encodedStep(step: Step): EncodedStep {
   if (step.type !== 'put') return step
@@ -419,19 +410,39 @@ function decodedStep(step: EncodedStep): Step {
   return { type: 'put', key, value, previous: false, ttlMs, increment, min, max }
 }
 
-const step = converted<EncodedStep, Step>(
-  { ...union(steps), levelOf: steps.levelOf },
-  encodedStep,
-  decodedStep,
-)
-
-const TRANSACTION: LeveledFields<Transaction> = {
-  conditions: [1, list(condition, 'conditions'), First],
-  then: [2, list(step, 'steps'), First],
-  otherwise: [3, list(step, 'steps'), First],
+/** Unary calls accept more forms of conditions and increments than the log does: see unary/integers.ts. */
+export function transactionWith(
+  condition: MessageType<Condition>,
+  increment: MessageType<IncrementOperation>,
+): MessageType<Transaction> {
+  const nestedStep: MessageType<NestedStep> = depthLimited(
+    leveled<NestedStep>(() => ({ type: 'transaction', ...fields })),
+  )
+  const steps = leveledOneOf<EncodedStep>(
+    {
+      put: [1, putStep, First],
+      delete: [2, deleteStep, First],
+      range: [3, rangeStep, First],
+      transaction: [4, nestedStep, First],
+      putWithTtl: [5, putWithTtlStep, EtcdRules],
+      increment: [6, increment, Counters],
+    },
+    { once: 'a step', needed: 'a transaction has an unknown step' },
+  )
+  const step = converted<EncodedStep, Step>(
+    { ...union(steps), levelOf: steps.levelOf },
+    encodedStep,
+    decodedStep,
+  )
+  const fields: LeveledFields<Transaction> = {
+    conditions: [1, list(condition, 'conditions'), First],
+    then: [2, list(step, 'steps'), First],
+    otherwise: [3, list(step, 'steps'), First],
+  }
+  return depthLimited(leveled<Transaction>(fields))
 }
 
-export const transaction: MessageType<Transaction> = depthLimited(leveled<Transaction>(TRANSACTION))
+export const transaction: MessageType<Transaction> = transactionWith(conditionWith({}), increment)
 
 /** The maximum nesting depth of transactions. */
 export const MAX_NESTING_DEPTH = 8

@@ -163,6 +163,8 @@ function* samples(message: string, outer: readonly string[] = []): Iterable<Samp
   const { field: fields } = protoType(message)
   for (const field of fields) {
     const { name, number, type, typeName } = field
+    // These are not in the log: see test/api/balsa/integers.test.ts.
+    if (type === 'TYPE_INT64') continue
     const path = `${message}.${name}`
     const set = (value: number | Uint8Array): Buffer =>
       Buffer.concat([required(message, field), encoded(number, value)])

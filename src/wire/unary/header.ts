@@ -1,4 +1,4 @@
-import { type Codec, converted, message, type MessageType, uint } from '../codec.ts'
+import { converted, message, type MessageType, uint } from '../codec.ts'
 import type { LeveledFields } from '../leveled.ts'
 import type { Command, Operation } from '../types.ts'
 
@@ -44,7 +44,7 @@ type OperationOf<Type extends Operation['type']> = Extract<Operation, { readonly
 export function commandRequest<Type extends Operation['type']>(
   fields: LeveledFields<OperationOf<Type>>,
   headerNumber: number,
-): Codec<CommandOf<Type>> {
+): MessageType<CommandOf<Type>> {
   const before: Record<string, unknown> = {}
   const after: Record<string, unknown> = {}
   for (const [name, field] of Object.entries<unknown>(fields)) {

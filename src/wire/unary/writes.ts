@@ -8,7 +8,6 @@ import {
   ENCODED_TRANSACTION,
   encodedTransaction,
   type EncodedTransaction,
-  INCREMENT,
   pair,
   PUT,
   PUT_MANY,
@@ -26,6 +25,7 @@ import {
 } from '../transaction.ts'
 import type { CommandResult } from '../types.ts'
 import { commandOf, type CommandOf, commandRequest, header, type Header } from './header.ts'
+import { int64, loggedIncrement, UNARY_INCREMENT, unaryTransaction } from './integers.ts'
 
 /**
  * The maximum response size of a transaction that sets no limit: what gRPC clients accept by default, minus some
@@ -36,8 +36,13 @@ export const DEFAULT_MAX_RESPONSE_BYTES = 4 * 1024 * 1024 - 64 * 1024
 export const putRequest = commandRequest<'put'>(PUT, 3)
 export const deleteRequest = commandRequest<'delete'>(DELETE, 2)
 export const compareAndSwapRequest = commandRequest<'cas'>(CAS, 6)
-export const incrementRequest = commandRequest<'increment'>(INCREMENT, 5)
 export const compactRequest = commandRequest<'compact'>(COMPACT, 2)
+
+export const incrementRequest: Codec<CommandOf<'increment'>> = converted(
+  commandRequest<'increment'>(UNARY_INCREMENT, 5),
+  (command: CommandOf<'increment'>) => command,
+  (command) => commandOf(command, loggedIncrement(command.operation)),
+)
 
 /** A request has a lower limit on pairs than an entry that is already in the log. */
 export const putManyRequest = commandRequest<'putMany'>(
@@ -48,6 +53,7 @@ export const putManyRequest = commandRequest<'putMany'>(
 export const transactionRequest: Codec<CommandOf<'transaction'>> = converted(
   leveled<EncodedTransaction & { readonly header: Header }>({
     ...ENCODED_TRANSACTION,
+    transaction: [1, optional(unaryTransaction, 'a transaction'), Level.First],
     header: [3, header, Level.First],
   }),
   (command: CommandOf<'transaction'>) => ({ header: command, ...encodedTransaction(command.operation) }),
@@ -90,16 +96,22 @@ export const transactionResponse: ResponseWith<'revision' | 'succeeded' | 'resul
 })
 
 export const incrementResponse: ResponseWith<'revision' | 'succeeded' | 'results'> = converted(
-  message<{ readonly revision: number; readonly sum: string; readonly crossed: OutOfBounds | undefined }>({
+  message<{
+    readonly revision: number
+    readonly sum: string
+    readonly crossed: OutOfBounds | undefined
+    readonly counter: bigint | undefined
+  }>({
     revision: [1, uint],
     sum: [2, string],
     crossed: [3, optional(outOfBounds)],
+    counter: [4, optional(int64)],
   }),
-  (result) => ({
-    revision: result.revision,
-    sum: sumIn(result.results) ?? '',
-    crossed: outOfBoundsIn(result),
-  }),
+  (result) => {
+    const sum = sumIn(result.results) ?? ''
+    const crossed = outOfBoundsIn(result)
+    return { revision: result.revision, sum, crossed, counter: BigInt(crossed?.value ?? sum) }
+  },
   ({ revision, sum, crossed }): Pick<CommandResult, 'revision' | 'succeeded' | 'results'> => ({
     revision,
     succeeded: crossed === undefined,
