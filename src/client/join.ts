@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from '../errors.ts'
+import { AbortedError, InvalidArgumentError } from '../errors.ts'
 import {
   type Branch,
   isAdmitted,
@@ -25,6 +25,7 @@ export interface StoreDeps {
 
 export interface JoinDeps extends StoreDeps {
   readonly runtime: Runtime
+  readonly isClosed: () => boolean
   /** Grants a lease that names this process as its owner. The key and its value stay as etcd's clients expect. */
   readonly grant: (id: bigint, terms: LeaseTerms & CallOptions) => Promise<Lease>
 }
@@ -120,7 +121,8 @@ export async function grantAndTransact(
     return { leases, outcome }
   } catch (error) {
     for (const grant of grants) grant.then((lease) => lease.revoke()).catch(() => {})
-    throw error
+    // The outcome of the writes is of no interest then, because closing revokes their leases.
+    throw deps.isClosed() ? new AbortedError('the client is closed', { cause: error }) : error
   }
 }
 

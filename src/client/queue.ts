@@ -102,7 +102,6 @@ export interface QueueClient {
 export interface QueueDeps extends JoinDeps {
   readonly kind: 'lock' | 'election'
   readonly reporter: Reporter
-  readonly isClosed: () => boolean
   readonly ownerOf: (
     lease: string,
     timeoutMs: number,

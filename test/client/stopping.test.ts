@@ -96,6 +96,18 @@ describe('a waiter', { concurrency: true }, () => {
       await Promise.all([assert.rejects(outcome, /^Error: ran$/), holder.release()])
     })
 
+    it(`is aborted by a close while it joins: ${method}`, async () => {
+      await using client = connect()
+      const name = `joining ${method}`
+      await using _holder = await other.lock(name)
+      await client.put('opens the session', '')
+      const outcome = call(client, name, () => assert.fail(), {})
+      await new Promise(setImmediate)
+      const ended = method === 'lead' ? outcome : assert.rejects(outcome, { name: 'AbortedError' })
+      await Promise.all([ended, client.close()])
+      await until('its key to go', async () => (await queue(name)).length === 1)
+    })
+
     for (const way of ['close', 'stopSignal'])
       it(`leaves the queue on ${way}: ${method}`, async () => {
         await using client = connect()

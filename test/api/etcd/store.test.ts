@@ -14,6 +14,8 @@ const clock = {
   after: (_milliseconds: number, run: () => void) => void setImmediate(run),
 } as unknown as Clock
 
+const leader = () => ({ id: 'n1', clientAddress: '', term: 1 })
+
 type Detail = Pick<ErrorDetail, 'code' | 'notExecuted' | 'reason'>
 
 /** Resolves to the error of a request that is refused with each of these details in turn. */
@@ -25,7 +27,7 @@ async function errorFor(
   const refuse = (request: Pending<never>): void =>
     request.fail({ message: 'no', leader: undefined, ...left.shift()! })
   const members = { kind: 'other', execute: refuse }
-  const router = routerOf({ store: { write: (_command, request) => refuse(request) }, clock })
+  const router = routerOf({ store: { write: (_command, request) => refuse(request) }, clock, leader })
   const store = new EtcdStore(router, { tokenOf: () => undefined })
   const error: unknown = await ask(store, members as unknown as Method<object, unknown>).catch(
     (why: unknown) => why,
