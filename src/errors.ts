@@ -82,6 +82,7 @@ export const DIAGNOSES = Object.freeze([
   'PROCESS_PAUSED',
   'STANDBY_COPYING',
   'TOKEN_UNDECIDED',
+  'SEQUENCE_REUSED',
 ] as const)
 
 export type Diagnosis = (typeof DIAGNOSES)[number]

@@ -33,6 +33,7 @@
 // - The leader closes idle sessions that keep too many responses, even those of a deleted user.
 // - An abandoned lease ends within its TTL, two checks and the time of a write, even during a long entry.
 // - Jobs, tasks under locks, leaders and mirrors keep the library's promises: see swarm/task-runner.ts.
+// - A reused sequence number is refused, and a retry never is: see swarm/sequence-reuse.ts.
 // - Writes without a session survive their leader, and are applied at most once: see swarm/sessionless-writes.ts.
 // - Rate limits come with a response budget for one range of a few keys. At the end, no response may still hold it.
 //   The budget of watches then holds only a few events.

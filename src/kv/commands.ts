@@ -11,6 +11,7 @@ import type { ErrorDetail } from '../wire/error-detail.ts'
 import { fastKeys, isPlainPut } from '../wire/fast-writes.ts'
 import type { ArchiveAndStandby } from '../wire/archive-and-standby.ts'
 import type { Meta } from './layout.ts'
+import { operationChecksum } from './operation-checksum.ts'
 import { quotaRefusal } from './quota-guard.ts'
 import { standbyRefusal } from './standby.ts'
 import { applyTokenChange, TOKEN_ACTIONS } from './access/tokens.ts'
@@ -62,22 +63,24 @@ export class Commands {
   ): ApplyResult | LongWork<ApplyResult> {
     const outcome = this.#execute(command, context)
     return isUnfinished(outcome)
-      ? this.#finish(outcome, command, session)
-      : this.#recordOutcome(outcome, command, session)
+      ? this.#finish(outcome, command, context, session)
+      : this.#recordOutcome(outcome, command, context, session)
   }
 
   *#finish(
     work: LongWork<Outcome | ErrorDetail>,
     command: Command,
+    context: ApplyContext,
     session: Session | undefined,
   ): LongWork<ApplyResult> {
-    return this.#recordOutcome(yield* work, command, session)
+    return this.#recordOutcome(yield* work, command, context, session)
   }
 
   /** Records a command's outcome, and returns its response. */
   #recordOutcome(
     outcome: Outcome | ErrorDetail,
     { sequence, operation }: Command,
+    context: ApplyContext,
     session: Session | undefined,
   ): ApplyResult {
     if ('code' in outcome) {
@@ -89,6 +92,7 @@ export class Commands {
           revision: this.revision,
           succeeded: false,
           current: undefined,
+          checksum: checksumToKeep(operation, context),
         })
       return outcome
     }
@@ -97,7 +101,8 @@ export class Commands {
     const { revision, succeeded, lease } = outcome
     const current = outcome.current && copyEntry(outcome.current)
     const results = outcome.results?.bytes
-    const response = { sequence, revision, succeeded, current, results, lease }
+    const checksum = checksumToKeep(operation, context)
+    const response = { sequence, revision, succeeded, current, results, lease, checksum }
     this.#sessions.keep(session, response)
     return toCommandResult(response)
   }
@@ -162,6 +167,7 @@ export class Commands {
         revision,
         succeeded,
         current: undefined,
+        checksum: checksumToKeep(operation, context),
       })
     }
     return this.done()
@@ -210,6 +216,10 @@ export class Commands {
     this.accessControl = next
     return { revision: this.revision, succeeded: true, current: undefined }
   }
+}
+
+function checksumToKeep(operation: Operation, { featureLevel }: ApplyContext): number | undefined {
+  return featureLevel >= Level.WriteChecksums ? operationChecksum(operation) : undefined
 }
 
 function isImmediate(operation: Operation): operation is ImmediateOperation {

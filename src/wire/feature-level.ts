@@ -58,9 +58,11 @@ export const Level = Object.freeze({
    * An issuer without bindings can change its URL.
    */
   SignedTokens: 14,
+  /** Sessions keep a checksum of each write, and refuse another write with the same sequence number. */
+  WriteChecksums: 15,
 })
 
 export type Level = (typeof Level)[keyof typeof Level]
 
 /** The highest level that this version supports. */
-export const NEWEST_LEVEL = Level.SignedTokens
+export const NEWEST_LEVEL = Level.WriteChecksums

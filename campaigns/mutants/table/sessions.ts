@@ -1,4 +1,4 @@
-import { simulation, tests, type Mutant } from '../mutant.ts'
+import { simulation, swarm, tests, type Mutant } from '../mutant.ts'
 
 /** State machine bugs: exactly-once semantics (§6.3), checkpoints and determinism. */
 export const SESSIONS: readonly Mutant[] = [
@@ -38,6 +38,54 @@ export const SESSIONS: readonly Mutant[] = [
       },
     ],
     caughtBy: simulation(3),
+  },
+  {
+    name: 'reused-sequence-ignores-value',
+    mistake: 'A put of another value with the same sequence number is taken for a retry',
+    edits: [
+      {
+        file: 'src/kv/operation-checksum.ts',
+        find: `addBytes(addBytes(sum, key), value)`,
+        replace: `addBytes(addBytes(sum, key), value.subarray(0, 0))`,
+      },
+    ],
+    caughtBy: swarm('counters'),
+  },
+  {
+    name: 'retry-refused-as-reused',
+    mistake: 'A stored checksum is read with too few bits, so a retry after a restart is refused',
+    edits: [
+      {
+        file: 'src/kv/sessions.ts',
+        find: `checksum = reader.fixed32()`,
+        replace: `checksum = reader.fixed32() & 0xffff`,
+      },
+    ],
+    caughtBy: tests('kv/sequence-reuse'),
+  },
+  {
+    name: 'retry-across-upgrade-refused',
+    mistake: 'The retry of a write that was applied without a checksum is refused',
+    edits: [
+      {
+        file: 'src/kv/sessions.ts',
+        find: `response?.checksum && `,
+        replace: `response && `,
+      },
+    ],
+    caughtBy: swarm('counters', 'mixed-releases'),
+  },
+  {
+    name: 'write-checksum-below-level',
+    mistake: 'Sessions keep checksums while older nodes do not',
+    edits: [
+      {
+        file: 'src/kv/commands.ts',
+        find: `featureLevel >= Level.WriteChecksums`,
+        replace: `featureLevel >= Level.First`,
+      },
+    ],
+    caughtBy: tests('kv/sequence-reuse'),
   },
   {
     name: 'only-last-answer-remembered',

@@ -14,6 +14,7 @@ import { GuardChecks } from './guards.ts'
 import { SwarmOperator } from './operator.ts'
 import { SimulatedQuotas } from './quotas.ts'
 import { SwarmSites } from './sites.ts'
+import { SequenceReuse } from './sequence-reuse.ts'
 import { SessionlessWrites } from './sessionless-writes.ts'
 
 /** The actors and checks that a run's features add to a cluster. */
@@ -30,6 +31,7 @@ export class Swarm {
   readonly jobs: JobBoard | undefined
   readonly sessionless: SessionlessWrites | undefined
   readonly #expiryBound: ExpiryBound | undefined
+  readonly #sequenceReuse: SequenceReuse
 
   constructor(world: WorldView, { features, oldLevel, hasIssuer }: SwarmPlan) {
     const hasAny = (...wanted: readonly Parameters<typeof features.has>[0][]): boolean =>
@@ -51,6 +53,7 @@ export class Swarm {
     this.counters = hasAny('counters') ? new SimulatedCounters(world) : undefined
     this.sessionless = hasAny('sessionless-writes') ? new SessionlessWrites(world) : undefined
     this.#expiryBound = hasAny('leases') ? new ExpiryBound(world) : undefined
+    this.#sequenceReuse = new SequenceReuse(world)
   }
 
   start(): void {
@@ -58,6 +61,7 @@ export class Swarm {
       actor?.start()
     this.#expiryBound?.start()
     this.tokens?.start()
+    if (this.counters !== undefined) this.#sequenceReuse.start()
   }
 
   changed(change: LedgerChange): void {
@@ -72,6 +76,7 @@ export class Swarm {
     this.quotas?.applied(entry, result, machine)
     this.access?.applied(entry, result, machine)
     this.sessionless?.applied(entry, result)
+    this.#sequenceReuse.applied(entry, result, machine.featureLevel)
     this.tokens?.model.applied(entry.index, machine)
     this.sites?.primary.applied(entry, result, machine, hash)
   }

@@ -27,6 +27,16 @@ describe('the swarm', () => {
     assert.deepEqual(untripped(), [])
   })
 
+  it('refuses reused sequence numbers', async () => {
+    let refusals = 0
+    for (let seed = 1; seed <= 10 && refusals === 0; seed++) {
+      const { breach, requests } = await scenarioOf(seed, { ...EVERYTHING, features: ['counters'] }).run()
+      assert.equal(breach, undefined)
+      refusals = requests['reused sequence numbers refused'] ?? 0
+    }
+    assert.ok(refusals > 0)
+  })
+
   it('recovers writes without a session in every way', async () => {
     const options = { ...DEFAULT_SWARM, features: ['sessionless-writes' as const], nodes: [3] }
     const ways = ['followers', 'deposed leaders'].flatMap((role) => [

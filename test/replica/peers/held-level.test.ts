@@ -75,6 +75,7 @@ describe('--max-feature-level', () => {
       Counters: [['incr', 'hits']],
       Issuers: [['issuer', 'rm', 'sso']],
       IdleSessions: [],
+      WriteChecksums: [],
       SignedTokens: [['auth', 'refuse-old-tokens']],
       Bounds: [
         ['incr', 'seats', '--max', '5'],
