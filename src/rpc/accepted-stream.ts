@@ -172,7 +172,8 @@ export class AcceptedStream extends CountedCall implements IncomingStream, Strea
     clearTimeout(this.#timer)
     if (finalStatus.code !== status.OK) this.#reader.stop()
     if (finalStatus.code === status.OK) this.sendHeaders()
-    this.#stream.headers(this.#headersSent ? trailers(finalStatus) : trailersOnly(finalStatus), true)
+    const encode = this.#headersSent ? trailers : trailersOnly
+    this.#stream.headers(encode(finalStatus, this.context.path), true)
     // A paused stream would never close.
     this.#stream.resume()
   }

@@ -251,11 +251,12 @@ function isMetadata(value: unknown): value is Metadata {
 function statusOf(error: unknown): CallStatus {
   const { code, details, message, metadata, unexpected } = error as Partial<Record<string, unknown>>
   if (unexpected !== undefined) return error as CallStatus
-  const { diagnosis } = error as Partial<CallStatus>
+  const { diagnosis, error: detail } = error as Partial<CallStatus>
   return {
     code: typeof code === 'number' ? code : status.UNKNOWN,
     details: typeof details === 'string' ? details : typeof message === 'string' ? message : 'Unknown Error',
     ...(isMetadata(metadata) && { metadata }),
     ...(diagnosis && { diagnosis }),
+    ...(detail && { error: detail }),
   }
 }

@@ -33,7 +33,7 @@ import { AcceptedCall, type UnaryContext } from './unary-call.ts'
 import { Priority, type Scheduler } from '../scheduler.ts'
 import { socketReader } from './socket-reader.ts'
 import { type ErrorHandler, rethrow } from '../error-handler.ts'
-import { internalStatus } from './grpc-errors.ts'
+import { internalStatus, notExecuted } from './grpc-errors.ts'
 import { sleep, systemClock } from '../clock.ts'
 import { Http1Connection } from './http1-connection.ts'
 
@@ -375,20 +375,23 @@ class ClientConnection implements AcceptedConnection {
       if (!isGrpcCall(headers)) return this.#acceptPlain(stream, headers)
       if (headers.isTruncated) {
         const details = `call metadata is too large: the limit is ${this.#limits.headerBytes} bytes`
-        return this.#refuse(stream, { code: status.RESOURCE_EXHAUSTED, details })
+        return this.#refuse(stream, headers, { code: status.RESOURCE_EXHAUSTED, details })
       }
     }
     if (this.#incoming.refusal !== undefined) {
       this.drain()
-      return this.#refuse(stream, { code: status.UNAUTHENTICATED, ...this.#incoming.refusal })
+      return this.#refuse(stream, headers, { code: status.UNAUTHENTICATED, ...this.#incoming.refusal })
     }
     const refusal = this.#options.refusalOf?.(headers, this)
-    if (refusal !== undefined) return this.#refuse(stream, refusal)
+    if (refusal !== undefined) return this.#refuse(stream, headers, refusal)
     if (cached !== undefined) return new AcceptedCall(stream, cached)
     const timeout = headers.get('grpc-timeout')
     const timeoutMs = timeout === undefined ? undefined : parseTimeout(timeout)
     if (timeout !== undefined && timeoutMs === undefined) {
-      return this.#refuse(stream, { code: status.INTERNAL, details: `Invalid grpc-timeout: ${timeout}` })
+      return this.#refuse(stream, headers, {
+        code: status.INTERNAL,
+        details: `Invalid grpc-timeout: ${timeout}`,
+      })
     }
     const path = headers.get(':path')!
     this.#account?.identify(path, headers)
@@ -476,7 +479,11 @@ class ClientConnection implements AcceptedConnection {
     const handler = this.#streams.get(path)
     if (handler === undefined) {
       const details = `Unknown method ${path}`
-      return this.#refuse(stream, { code: status.UNIMPLEMENTED, details, diagnosis: 'METHOD_UNKNOWN' })
+      return this.#refuse(stream, headers, {
+        code: status.UNIMPLEMENTED,
+        details,
+        diagnosis: 'METHOD_UNKNOWN',
+      })
     }
     const { remoteAddress, remotePort } = this.#incoming.socket
     // A node forwards streams for many clients. One that stops reading must not count against the others.
@@ -507,8 +514,8 @@ class ClientConnection implements AcceptedConnection {
   }
 
   /** Responds with an error, or just resets the stream if the client is not reading its responses. */
-  #refuse(stream: Http2Stream, failure: CallStatus): undefined {
+  #refuse(stream: Http2Stream, headers: Headers, failure: CallStatus): undefined {
     if (this.#backlog.isFull) stream.reset(ErrorCode.EnhanceYourCalm)
-    else stream.headers(trailersOnly(failure), true)
+    else stream.headers(trailersOnly(notExecuted(failure), headers.get(':path') ?? ''), true)
   }
 }

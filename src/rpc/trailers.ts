@@ -3,7 +3,8 @@ import { ACCEPTED_ENCODINGS } from './decompression.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { StreamStatus } from './message-stream.ts'
 import { status } from './status.ts'
-import { DIAGNOSIS_TRAILER } from '../wire/error-detail.ts'
+import { encodeStatusDetails, STATUS_DETAILS_TRAILER } from './status-details.ts'
+import { DIAGNOSIS_TRAILER, type ErrorDetail } from '../wire/error-detail.ts'
 
 /** The part of grpc-js's `Metadata` that a response needs. Loading that package would cost every node about 3 MB. */
 export interface Metadata {
@@ -13,6 +14,10 @@ export interface Metadata {
 /** The status of a call, with its trailing metadata. */
 export interface CallStatus extends StreamStatus {
   readonly metadata?: Metadata
+  /** The facts for the standard error details. Without them, those follow from the status. */
+  readonly error?: Partial<ErrorDetail>
+  /** Overrides the client's retry policy (gRFC A6). */
+  readonly forbidsRetry?: boolean
   /** Ends a unary call with REFUSED_STREAM, after which gRPC clients repeat it by themselves. That must be harmless. */
   readonly shouldRepeat?: boolean
 }
@@ -38,30 +43,39 @@ export function responseHeaders(metadata: Metadata): Buffer {
 }
 
 /** Encodes a call's trailers. */
-export function trailers(result: CallStatus): Buffer {
+export function trailers(result: CallStatus, path: string): Buffer {
   if (result.code === status.OK && result.metadata === undefined) return OK_TRAILERS
-  return encodeHeaders(statusFields(result))
+  return encodeHeaders(statusFields(result, path))
 }
 
 /** Encodes the combined headers and trailers of a response that has only a status ("Trailers-Only"). */
-export function trailersOnly(result: CallStatus): Buffer {
-  return encodeHeaders([...RESPONSE_FIELDS, ...statusFields(result)])
+export function trailersOnly(result: CallStatus, path: string): Buffer {
+  return encodeHeaders([...RESPONSE_FIELDS, ...statusFields(result, path)])
 }
 
-function statusFields({ code, details, diagnosis, metadata }: CallStatus): Field[] {
+function statusFields(result: CallStatus, path: string): Field[] {
+  const { code, details, diagnosis, error, forbidsRetry, metadata } = result
+  const [text, encodedText] = fitMessage(details)
   const fields: Field[] = [['grpc-status', String(code)]]
-  if (details !== '') fields.push(['grpc-message', encodeMessage(details)])
+  if (details !== '') fields.push(['grpc-message', encodedText])
   if (diagnosis !== undefined) fields.push([DIAGNOSIS_TRAILER, diagnosis])
+  if (forbidsRetry === true) fields.push(['grpc-retry-pushback-ms', '-1'])
+  // The clients of etcd compare whole statuses, so theirs must have no details.
+  if (code !== status.OK && path.startsWith('/balsa.')) {
+    const encoded = encodeStatusDetails(code, text, diagnosis ? { ...error, diagnosis } : (error ?? {}))
+    fields.push([STATUS_DETAILS_TRAILER, encoded.toString('base64')])
+  }
   return metadata === undefined ? fields : [...fields, ...fieldsOf(metadata)]
 }
 
 /** Percent-encodes a status message. Long ones are truncated, because some clients reject headers of 8 KiB or more. */
-function encodeMessage(details: string): string {
+function fitMessage(details: string): [text: string, encoded: string] {
   // `encodeURI` throws on a lone surrogate, which truncated text may end with.
-  const encoded = encodeURI(details.toWellFormed())
-  if (encoded.length <= MAX_MESSAGE_BYTES) return encoded
+  const text = details.toWellFormed()
+  const encoded = encodeURI(text)
+  if (encoded.length <= MAX_MESSAGE_BYTES) return [text, encoded]
   // A character takes up to nine bytes in this encoding.
-  return encodeURI(`${details.slice(0, MAX_MESSAGE_BYTES / 9 - 1)}…`.toWellFormed())
+  return fitMessage(`${text.slice(0, MAX_MESSAGE_BYTES / 9 - 1)}…`)
 }
 
 function fieldsOf(metadata: Metadata): Field[] {

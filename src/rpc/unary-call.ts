@@ -1,7 +1,7 @@
 import type { Backlog } from './backlog.ts'
 import type { ClientAccount } from './client-accounts.ts'
 import { decompress } from './decompression.ts'
-import { grpcError, internalStatus } from './grpc-errors.ts'
+import { grpcError, internalStatus, notExecuted } from './grpc-errors.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
 import type { Caller } from './message-stream.ts'
@@ -201,11 +201,11 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
     this.reportIfUnexpected(failure)
     if (!this.#finish(failure.code)) return
     if (failure.shouldRepeat === true) this.#stream.reset(ErrorCode.RefusedStream)
-    else if (!this.#headersSent) this.#stream.headers(trailersOnly(failure), true)
+    else if (!this.#headersSent) this.#stream.headers(trailersOnly(failure, this.path), true)
     // Reset the stream, because trailers would queue behind the data that the client is not reading.
     else if (failure.code === status.RESOURCE_EXHAUSTED) this.#stream.reset(ErrorCode.EnhanceYourCalm)
     else if (failure.code === status.DEADLINE_EXCEEDED) this.#stream.reset(ErrorCode.Cancel)
-    else this.#stream.headers(trailers(failure), true)
+    else this.#stream.headers(trailers(failure, this.path), true)
   }
 
   onCancel(listener: () => void): void {
@@ -278,7 +278,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
     const { encoding, handler, maxBytes } = this.#context
     decompress(this.request, encoding, maxBytes, (decompressed, failure) => {
       if (this.#isDone) return
-      if (decompressed === undefined) this.fail(failure!)
+      if (decompressed === undefined) this.fail(notExecuted(failure!))
       else {
         this.request = decompressed
         this.receivedBytes = decompressed.length
@@ -288,7 +288,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
   }
 
   #refuse(code: number, details: string): void {
-    this.fail({ code, details })
+    this.fail(notExecuted({ code, details }))
   }
 
   #expire(): void {

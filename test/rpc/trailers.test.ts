@@ -1,21 +1,83 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { grpcError } from '../../src/rpc/grpc-errors.ts'
-import { trailersOnly } from '../../src/rpc/trailers.ts'
-import { invalid } from '../../src/wire/error-detail.ts'
+import { type ErrorCode, type ErrorReason, GRPC_STATUS, REASONS } from '../../src/errors.ts'
+import { grpcError, internalStatus } from '../../src/rpc/grpc-errors.ts'
+import { Headers } from '../../src/rpc/http2/headers.ts'
+import { HeaderDecoder } from '../../src/rpc/http2/hpack.ts'
+import { status } from '../../src/rpc/status.ts'
+import { type CallStatus, trailersOnly } from '../../src/rpc/trailers.ts'
+import { invalid, refusalFor } from '../../src/wire/error-detail.ts'
+import { statusDetailsIn } from '../support/status-details.ts'
 
 /** gRPC's C core rejects metadata between 8 and 16 KiB at random: the larger, the more often. */
 const SAFE_BYTES = 8 * 1024
 
+function sent(failure: CallStatus, path = '/balsa.v1.Kv/Put'): Headers {
+  const block = trailersOnly(failure, path)
+  return new Headers(new HeaderDecoder().decode(block, 0, block.length, Infinity))
+}
+
 describe('the status of a failed call', () => {
-  for (const character of ['x', ' ', '“', '\ud800']) {
-    it(`is small enough for every client, however many ${JSON.stringify(character)} its message has`, () => {
-      const status = grpcError(invalid(character.repeat(100_000)))
-      assert.ok(
-        trailersOnly(status).length < SAFE_BYTES - 500,
-        'with room for what a header list counts besides',
-      )
-      assert.match(status.details, /…$/)
+  for (const text of ['x', ' ', '%', '“', 'xxx“', '😀', '\ud800']) {
+    it(`is small and consistent, however many ${JSON.stringify(text)} its message has`, () => {
+      const leader = { id: 'n'.repeat(64), clientAddress: 'h'.repeat(260), term: 1 }
+      for (const count of [1, 225, 300, 301, 900, 901, 2700, 100_000]) {
+        const details = text.repeat(count)
+        const typed = grpcError({ ...invalid(details), leader, retryAfterMs: 1 })
+        for (const headers of [sent(typed), sent({ code: status.INTERNAL, details })]) {
+          // RFC 7541, section 4.1.
+          const size = headers.fields.reduce((sum, [name, value]) => sum + name.length + value.length + 32, 0)
+          assert.ok(size < SAFE_BYTES, `${size} bytes`)
+          assert.equal(statusDetailsIn(headers).domain, 'balsa')
+        }
+        assert.equal(typed.details.endsWith('…'), Buffer.byteLength(details) > 900)
+      }
     })
   }
+
+  it('has every code and reason in its standard details', () => {
+    for (const code of Object.keys(GRPC_STATUS) as ErrorCode[]) {
+      const failure = grpcError({ code, message: 'no', notExecuted: false, leader: undefined })
+      assert.deepEqual(statusDetailsIn(sent(failure)), {
+        domain: 'balsa',
+        reason: code === 'INVALID_ARGUMENT' ? 'INVALID_REQUEST' : code,
+        metadata: { code, not_executed: 'false' },
+      })
+    }
+    for (const reason of Object.keys(REASONS) as ErrorReason[])
+      assert.equal(statusDetailsIn(sent(grpcError(refusalFor(reason, 'no')))).reason, reason)
+    assert.equal(statusDetailsIn(sent(internalStatus(new Error('bug')))).reason, 'INTERNAL')
+    assert.equal(statusDetailsIn(sent({ code: status.DEADLINE_EXCEEDED, details: 'late' })).reason, 'TIMEOUT')
+  })
+
+  it('has the other facts there too', () => {
+    const leader = { id: 'n2', clientAddress: 'host:1', term: 1 }
+    const facts = {
+      leader,
+      retryAfterMs: 2500,
+      oldestRevision: 7,
+      lasting: true,
+      diagnosis: 'OLDER_RELEASE',
+    } as const
+    const { metadata, retryDelay } = statusDetailsIn(
+      sent(grpcError({ ...refusalFor('RATE_LIMITED', 'no'), ...facts })),
+    )
+    assert.deepEqual(retryDelay, { seconds: 2, nanos: 500_000_000 })
+    assert.deepEqual(metadata, {
+      code: 'RESOURCE_EXHAUSTED',
+      not_executed: 'true',
+      leader: 'n2',
+      leader_address: 'host:1',
+      oldest_revision: '7',
+      lasting: 'true',
+      diagnosis: 'OLDER_RELEASE',
+    })
+  })
+
+  it("has no standard details in etcd's API", () => {
+    assert.equal(
+      sent(grpcError(invalid('no')), '/etcdserverpb.KV/Put').get('grpc-status-details-bin'),
+      undefined,
+    )
+  })
 })

@@ -96,7 +96,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
   }
 
   fail(reason: CallStatus): void {
-    this.#finish(reason.code, trailers(reason), NO_BYTES)
+    this.#finish(reason.code, trailers(reason, this.path), NO_BYTES)
   }
 
   onCancel(listener: () => void): void {

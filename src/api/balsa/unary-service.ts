@@ -10,6 +10,7 @@ import type { Method, Pacing, Request, Responder } from '../../requests/request.
 import type { Router } from '../../requests/router.ts'
 import type { UnaryRoute } from '../../requests/interceptors.ts'
 import { LEADER_WAIT_MS } from '../../requests/resender.ts'
+import type { Command } from '../../wire/types.ts'
 
 type Applied = Pick<AppliedLog, 'index'>
 
@@ -31,7 +32,9 @@ export function unaryRoutes(
     }
     // A node waits on behalf of its own clients, and the library retries administrative calls itself.
     const leaderWaitMs = call.forwarded || method.name === undefined ? 0 : LEADER_WAIT_MS
-    router.submit(method, body, call, new UnaryResponder(call, applied, leaderWaitMs))
+    // Opening a session twice is harmless, because the unused one expires.
+    const isRepeatable = method.kind === 'command' ? (body as Command).session !== 0 : method.kind !== 'other'
+    router.submit(method, body, call, new UnaryResponder(call, applied, leaderWaitMs, isRepeatable))
   }
   return new Map(methods.map((method) => [method.path, { class: method.class, handle: handlerOf(method) }]))
 }
@@ -43,11 +46,14 @@ class UnaryResponder implements Responder<unknown>, Pacing<unknown> {
   readonly deadlineMarginMs = 100
   readonly waitsOnlyForLeader = true
   readonly #applied: Applied
+  /** True if the client may send the call again even though it was executed. */
+  readonly #isRepeatable: boolean
 
-  constructor(call: UnaryCall, applied: Applied, leaderWaitMs: number) {
+  constructor(call: UnaryCall, applied: Applied, leaderWaitMs: number, isRepeatable: boolean) {
     this.call = call
     this.leaderWaitMs = leaderWaitMs
     this.#applied = applied
+    this.#isRepeatable = isRepeatable
   }
 
   get congested(): boolean {
@@ -93,6 +99,7 @@ class UnaryResponder implements Responder<unknown>, Pacing<unknown> {
   }
 
   failed(error: ErrorDetail): void {
-    this.call.fail(grpcError(error))
+    const failure = grpcError(error)
+    this.call.fail(error.notExecuted || this.#isRepeatable ? failure : { ...failure, forbidsRetry: true })
   }
 }
