@@ -20,6 +20,19 @@ const FILES = [
   'grpc/health/v1/health.proto',
 ]
 
+/**
+ * The standard error details that nodes send, which grpcurl can print only if reflection describes them. They are not in
+ * `protos`, where their stubs would conflict with those of each language's own package.
+ */
+const ERROR_DETAILS_FILE = 'google/rpc/error_details.proto'
+const DURATION_FILE = 'google/protobuf/duration.proto'
+const ERROR_DETAILS = `
+  syntax = "proto3";
+  package google.rpc;
+  import "${DURATION_FILE}";
+  message ErrorInfo { string reason = 1; string domain = 2; map<string, string> metadata = 3; }
+  message RetryInfo { google.protobuf.Duration retry_delay = 1; }`
+
 /** A .proto file as a `FileDescriptorProto`. */
 interface FileDescriptor {
   readonly bytes: Uint8Array
@@ -42,9 +55,12 @@ export class FileDescriptors {
   static async load(): Promise<FileDescriptors> {
     const root = new protobuf.Root()
     const texts = JSON.parse(readResource('protos.json').toString()) as Record<string, string>
+    texts[ERROR_DETAILS_FILE] = ERROR_DETAILS
     root.resolvePath = (_origin, target) => target
     root.fetch = (name, done) => void setImmediate(() => done(null!, texts[name]))
-    await root.load(FILES, { keepCase: true })
+    await root.load([...FILES, ERROR_DETAILS_FILE], { keepCase: true })
+    // The types that are built into protobufjs have no file name.
+    root.lookupType('google.protobuf.Duration').filename = DURATION_FILE
     return new FileDescriptors(root.resolveAll())
   }
 

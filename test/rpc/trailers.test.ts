@@ -6,6 +6,7 @@ import { Headers } from '../../src/rpc/http2/headers.ts'
 import { HeaderDecoder } from '../../src/rpc/http2/hpack.ts'
 import { status } from '../../src/rpc/status.ts'
 import { type CallStatus, trailersOnly } from '../../src/rpc/trailers.ts'
+import { FileDescriptors } from '../../src/server/descriptors.ts'
 import { invalid, refusalFor } from '../../src/wire/error-detail.ts'
 import { statusDetailsIn } from '../support/status-details.ts'
 
@@ -72,6 +73,12 @@ describe('the status of a failed call', () => {
       lasting: 'true',
       diagnosis: 'OLDER_RELEASE',
     })
+  })
+
+  it('has details that reflection describes, with their imports', async () => {
+    const descriptors = await FileDescriptors.load()
+    for (const name of ['ErrorInfo', 'RetryInfo'])
+      assert.equal(descriptors.fileContaining(`google.rpc.${name}`)?.length, 2)
   })
 
   it("has no standard details in etcd's API", () => {

@@ -65,7 +65,7 @@ describe('for a stock gRPC client', () => {
       .map(({ path }) => path)
     assert.ok(paths.includes(kvMethods.Watch.path))
     for (const path of paths) {
-      const malformed = await call(nodes[0], path, Uint8Array.of(0x0a, 9))
+      const malformed = await call(nodes[0], path, Uint8Array.of(0x7f))
       assert.notEqual(malformed.get('grpc-status'), '0', path)
       assert.equal(statusDetailsIn(malformed).domain, 'balsa', path)
       const early = await call(nodes[0], path, NO_BYTES, { 'grpc-timeout': 'soon' })
