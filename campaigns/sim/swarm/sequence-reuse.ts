@@ -15,10 +15,12 @@ const PAUSE_MS = 250
 const WINDOW = 3
 
 const KEY = Buffer.from(`${UNTRACKED_PREFIX}reused`)
+
+/** No deletes: without checksums, a put with the number of a failed one looks like a retry that a quota rejected. */
 const OPERATIONS: readonly Operation[] = [
   { type: 'put', key: KEY, value: Buffer.from('one') },
   { type: 'put', key: KEY, value: Buffer.from('two') },
-  { type: 'delete', key: KEY },
+  { type: 'putMany', puts: [{ key: KEY, value: Buffer.from('one') }] },
 ]
 
 /**
