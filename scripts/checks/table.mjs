@@ -72,7 +72,7 @@ export const CHECKS = [
   check('compare-etcd', 25, "responses that differ from etcd's", campaign('compare-etcd --seed SEED'), { needs: ['etcd'] }),
   check('move-etcd', 30, 'data changed by a move from or to etcd', campaign('move-etcd --seed SEED'), { needs: ['etcd'] }),
   check('interop', 90, 'failures with gRPC in Go, Python and JavaScript', campaign('interop'), { needs: ['go'] }),
-  check('protos', 60, '.proto files that break a release, or do not compile', campaign('protos'), { gate: 'change', needs: ['go', 'maven'], usesOwnNode: true }),
+  check('protos', 120, '.proto files that break a release, or do not compile', campaign('protos'), { gate: 'change', needs: ['go', 'maven'], usesOwnNode: true }),
   check('compat', 560, 'incompatibilities with other software', campaign('compat'), { needs: ['postgresql', 'nginx', 'haproxy', 'caddy', 'prometheus', 'strace'], readsShared: true }),
   check('etcd-suites', 1200, "failures in etcd's and Kubernetes' own tests", campaign('compat etcdctl etcd kubernetes'), { gate: 'change', needs: ['go', 'etcd'] }),
   check('browser', 80, 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
