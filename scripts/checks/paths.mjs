@@ -144,6 +144,15 @@ export const PATHS = {
   'move-etcd': ['campaigns/move-etcd/', ...RECOVERY_COMMANDS, 'src/backup/etcd-snapshot/'],
   interop: ['campaigns/interop/', 'src/rpc/', 'protos/', 'src/server/reflection.ts'],
   protos: ['campaigns/protos/', 'campaigns/release/previous.ts', 'protos/', 'api/'],
+  languages: [
+    'campaigns/languages/',
+    'docs/other-languages.md',
+    'examples/',
+    '!examples/service/',
+    'api/',
+    'src/api/balsa/',
+    'src/kv/sessions.ts',
+  ],
   compat: [
     'campaigns/compat/',
     ...ETCD_API,

@@ -73,6 +73,7 @@ export const CHECKS = [
   check('move-etcd', 30, 'data changed by a move from or to etcd', campaign('move-etcd --seed SEED'), { needs: ['etcd'] }),
   check('interop', 90, 'failures with gRPC in Go, Python and JavaScript', campaign('interop'), { needs: ['go'] }),
   check('protos', 120, '.proto files that break a release, or do not compile', campaign('protos'), { gate: 'change', needs: ['go', 'maven'], usesOwnNode: true }),
+  check('languages', 400, 'bugs in the examples for Python, Go and grpc-js', campaign('languages'), { gate: 'change', needs: ['go', 'protoc', 'grpcurl'] }),
   check('compat', 560, 'incompatibilities with other software', campaign('compat'), { needs: ['postgresql', 'nginx', 'haproxy', 'caddy', 'prometheus', 'strace'], readsShared: true }),
   check('etcd-suites', 1200, "failures in etcd's and Kubernetes' own tests", campaign('compat etcdctl etcd kubernetes'), { gate: 'change', needs: ['go', 'etcd'] }),
   check('browser', 80, 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),

@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process'
 
-/** Adds Go's usual location, in case it is not on the PATH. */
-const PATH = `${process.env.PATH}:/usr/local/go/bin`
+/** Go's usual location, in case it is not on the PATH. */
+const GO_BIN = '/usr/local/go/bin'
 
 /** Timeouts for running a program and for an installation, in milliseconds. */
 const RUN_MS = 30_000
@@ -29,7 +29,7 @@ export function run(file: string, args: readonly string[], options: RunOptions =
   const how = {
     cwd,
     ...user,
-    env: { ...process.env, PATH, ...env },
+    env: { ...process.env, PATH: `${process.env.PATH}:${GO_BIN}`, ...env },
     encoding: 'latin1',
     maxBuffer: 64 * 1024 * 1024,
     timeout: timeoutMs,
