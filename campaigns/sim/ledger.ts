@@ -3,6 +3,7 @@ import type { ApplyResult } from '../../src/kv/types.ts'
 import { decodeCommand } from '../../src/wire/command.ts'
 import { decodeExpiry } from '../../src/wire/expiry.ts'
 import { decodeRecovery } from '../../src/wire/fast-writes.ts'
+import { jobIdOf } from '../../src/wire/job-record.ts'
 import type { Put, Step, Expiry, KeyRecord, Operation, Transaction } from '../../src/wire/types.ts'
 import { type StepResponse, stepResultsOf } from '../../src/wire/transaction.ts'
 import { LeasedKeys } from './leased-keys.ts'
@@ -447,8 +448,11 @@ function readsNewest(request: ClientRequest, key: string): boolean {
 function firstValueOf(operation: Operation): Uint8Array | undefined {
   if (operation.type === 'put') return operation.value
   if (operation.type === 'putMany') return operation.puts[0]?.value
-  if (operation.type === 'transaction') return operation.then.find((step) => step.type === 'put')?.value
-  return undefined
+  if (operation.type !== 'transaction') return undefined
+  const put = operation.then.find((step) => step.type === 'put')
+  // The Locks service repeats its writes on purpose.
+  const isRepeatable = put && (Boolean(put.lease) || jobIdOf(Buffer.from(put.key).toString()) !== undefined)
+  return isRepeatable ? undefined : put?.value
 }
 
 /** True if the request changed something. */

@@ -18,6 +18,7 @@ import { StoredStates } from './stored.ts'
 import { SimulatedClient } from './workload/client.ts'
 import { LockTaker } from './locks/lock-taker.ts'
 import type { Contender } from './locks/contender.ts'
+import { ServiceCaller } from './swarm/service-caller.ts'
 import { TaskRunner } from './swarm/task-runner.ts'
 import { WatchedLock } from './locks/watched-lock.ts'
 import { LeaseHolder } from './workload/lease-holder.ts'
@@ -117,7 +118,9 @@ export class World extends Stage implements WorldView {
     this.takers = takers.map((name) =>
       plan.swarm?.taskRunners.includes(name)
         ? new TaskRunner(this, name, this.swarm!)
-        : new LockTaker(this, name),
+        : name === plan.swarm?.serviceCaller
+          ? new ServiceCaller(this, name, this.swarm!.jobs!)
+          : new LockTaker(this, name),
     )
     this.watchers = this.clients.map(({ process }) => new SimulatedWatcher(this, process))
   }

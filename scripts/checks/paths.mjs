@@ -28,7 +28,7 @@ const LEASES = [
 const RECOVERY = ['src/backup/', 'src/standby/']
 const RECOVERY_COMMANDS = ['src/cli/backup/', 'src/cli/commands/backup/']
 const SCHEDULING = ['src/scheduler.ts', 'src/fair-queue.ts', 'src/server/memory-ledger.ts']
-const ETCD_API = ['src/api/etcd/', 'protos/etcd/']
+const ETCD_API = ['src/api/etcd/', 'src/api/queue/', 'protos/etcd/']
 
 const POWER_CUTS = ['campaigns/power-cuts/', ...DURABILITY]
 const DAMAGE = ['campaigns/damage/', ...ON_DISK, ...HEALTH, 'src/replica/loading.ts']
@@ -225,5 +225,14 @@ export const PATHS = {
     'src/client/renewing-runtime.ts',
     'src/outbound/',
   ],
-  mutants: ['campaigns/mutants/', ...STORE, ...RECOVERY, 'src/client/', 'src/requests/', 'src/server/'],
+  mutants: [
+    'src/api/queue/',
+    'src/api/balsa/locks/',
+    'campaigns/mutants/',
+    ...STORE,
+    ...RECOVERY,
+    'src/client/',
+    'src/requests/',
+    'src/server/',
+  ],
 }

@@ -217,7 +217,7 @@ function expectedOutcome({ kind, path }: Row, column: Column): Outcome {
   if (path.startsWith('/console/'))
     return code === status.PERMISSION_DENIED && login !== 'storedKey' ? 'continues' : 'refused'
   if (!path.startsWith('/balsa.')) return code
-  if (kind !== 'backup') return 'refused'
+  if (kind !== 'backup' && kind !== 'waiter') return 'refused'
   return code === status.INVALID_ARGUMENT ? status.UNAUTHENTICATED : code
 }
 
@@ -289,12 +289,12 @@ describe('long-lived calls', () => {
   })
 
   it('are all in the table', () => {
-    const betweenNodes = ['Connect', 'Snapshot', 'Forward'].map((name) => `/balsa.v1.Raft/${name}`)
+    const betweenNodes = ['Connect', 'Snapshot', 'Forward', 'Ping'].map((name) => `/balsa.v1.Raft/${name}`)
     // A definition does not show whether a method blocks, so all methods of the services with queues are classified.
-    const immediate = /\/(Unlock|Proclaim|Leader|Resign)$/
+    const immediate = /\/(Unlock|FinishJob|Proclaim|Leader|Resign)$/
     const long = METHODS.filter(
       ({ path, requestStream, responseStream }) =>
-        requestStream || responseStream || (path.startsWith('/v3') && !immediate.test(path)),
+        requestStream || responseStream || (/^\/(v3|balsa\.v1\.Locks)/.test(path) && !immediate.test(path)),
     )
     assert.deepEqual(
       new Set([...ROWS.map(({ path }) => path), ...betweenNodes]),

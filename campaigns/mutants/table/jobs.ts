@@ -1,6 +1,6 @@
 import { type Mutant, swarm, tests } from '../mutant.ts'
 
-/** Bugs in the library's jobs, locks and mirrors. */
+/** Bugs in the library's jobs, locks and mirrors, and in the Locks service. */
 export const JOBS: readonly Mutant[] = [
   {
     name: 'jobs-stopped-task-recorded',
@@ -182,6 +182,82 @@ export const JOBS: readonly Mutant[] = [
       },
     ],
     caughtBy: tests('campaigns/sim/round-trips'),
+  },
+  {
+    name: 'lock-service-late-cleanup',
+    mistake: 'The cleanup of a canceled call deletes the key that its retry has resumed',
+    edits: [
+      {
+        file: 'src/api/queue/key-queue.ts',
+        find: '[isUnchanged(key, token)]',
+        replace: '[wasCreatedAt(key, token)]',
+      },
+    ],
+    caughtBy: tests('api/balsa/locks'),
+  },
+  {
+    name: 'lock-service-busy-withdraws-held-lock',
+    mistake: 'A try that found a lock busy withdraws it from the retry that has got it',
+    edits: [
+      { file: 'src/api/queue/key-queue.ts', find: '...isBlocked]', replace: '...isBlocked.slice(0, 0)]' },
+    ],
+    caughtBy: tests('api/balsa/locks'),
+  },
+  {
+    name: 'lock-service-extra-permit',
+    mistake: 'The Locks service admits one holder too many',
+    edits: [
+      {
+        file: 'src/api/queue/key-queue.ts',
+        find: 'isTurn(ahead, permits ?? 1)',
+        replace: 'isTurn(ahead.slice(1), permits ?? 1)',
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'lock-service-stop-loses-place',
+    mistake: 'A node that stops takes its callers out of their queues',
+    edits: [
+      {
+        file: 'src/api/balsa/locks/lock.ts',
+        find: 'caller.cancelled || !isTransient(error)',
+        replace: 'caller.cancelled || isTransient(error)',
+      },
+    ],
+    caughtBy: tests('api/balsa/locks-failover.slow'),
+  },
+  {
+    name: 'lock-service-leaderless-wait',
+    mistake: 'A node that is cut off keeps its callers waiting',
+    edits: [
+      {
+        file: 'src/api/balsa/locks/store.ts',
+        find: 'this.#waits.size === 0',
+        replace: 'this.#waits.size >= 0',
+      },
+    ],
+    caughtBy: tests('api/balsa/locks-failover.slow'),
+  },
+  {
+    name: 'lock-service-started-job-given-up',
+    mistake: 'A try gives up the locks of a job that its retry has started',
+    edits: [
+      {
+        file: 'src/api/balsa/locks/start-job.ts',
+        find: 'token }), hasValue(key, WAITING)]',
+        replace: 'token })]',
+      },
+    ],
+    caughtBy: tests('api/balsa/locks'),
+  },
+  {
+    name: 'lock-service-repeated-finish-reports-loss',
+    mistake: 'A repeated FinishJob takes its own release for a lost lock',
+    edits: [
+      { file: 'src/api/balsa/locks/finish-job.ts', find: 'end.modRevision - 1', replace: 'end.modRevision' },
+    ],
+    caughtBy: tests('api/balsa/locks'),
   },
   {
     name: 'jobs-mirror-keeps-deleted-keys',

@@ -84,9 +84,10 @@ export class WatchedLock {
   #checkTurn(grant: Grant): void {
     const holders = [...this.#queue.keys()].slice(0, this.permits)
     const [first] = holders
-    if (holders.includes(grant.key)) return
-    if (this.#queue.has(grant.key))
-      this.#broken(`${nameOf(grant)} acquired it ahead of ${first}, which was queued first`)
+    // A delayed call of the Locks service may create the same key again.
+    const isQueued = (this.#queue.get(grant.key) ?? Infinity) <= grant.token
+    if (isQueued && holders.includes(grant.key)) return
+    if (isQueued) this.#broken(`${nameOf(grant)} acquired it ahead of ${first}, which was queued first`)
     else if (reliesOnLock(grant))
       this.#broken(`${nameOf(grant)} still relies on it after its queue key was deleted`)
   }

@@ -42,6 +42,8 @@ export interface SwarmPlan {
   readonly standbyNodes: number
   /** The lock takers that run tasks and jobs. */
   readonly taskRunners: readonly string[]
+  /** The one that uses the Locks service. */
+  readonly serviceCaller: string | undefined
   /** With access control, applications log in with an issuer's tokens. */
   readonly hasIssuer: boolean
   /** In bytes. A node that is not listed has no limit. */

@@ -33,7 +33,7 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
     only: undefined,
     rate: options.rate ?? 8,
     leaseHolders: options.leaseHolders ?? Number(has('leases')),
-    lockTakers: options.lockTakers ?? (has('semaphores') || has('jobs') ? 3 : 2 * Number(has('leases'))),
+    lockTakers: options.lockTakers ?? (has('jobs') ? 4 : has('semaphores') ? 3 : 2 * Number(has('leases'))),
   })
   const voters = Array.from({ length: base.nodes }, (_, i) => `n${i + 1}`)
   const readReplica = has('read-replicas') ? `n${base.nodes + 1}` : undefined
@@ -68,6 +68,7 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
       readReplica,
       standbyNodes,
       taskRunners: has('jobs') ? ['t2', 't3'] : [],
+      serviceCaller: has('jobs') ? 't4' : undefined,
       // They have their tokens from the start, which no older release accepts.
       hasIssuer: !has('mixed-releases') && Rng.of(seed, 'issuer').chance(0.5),
       memory: has('low-memory') ? memoryOf(rng, voters, readReplica, standbyNodes) : new Map(),

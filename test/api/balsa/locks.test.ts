@@ -5,7 +5,11 @@ import { EtcdStore } from '../../../src/api/etcd/store.ts'
 import { BalsaClient } from '../../../src/client/client.ts'
 import { setLimit } from '../../../src/client/operator-call.ts'
 import type { JobInfo } from '../../../src/wire/job-record.ts'
+import { withTidyValue } from '../../../src/wire/lock-holders.ts'
+import type { LockStatus } from '../../../src/wire/locks.ts'
+import { loadProtos } from '../../../src/wire/proto.ts'
 import type { Operation, Transaction } from '../../../src/wire/types.ts'
+import { PlainClient } from '../../requests/support/plain-client.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
 import { until } from '../../support/until.ts'
 import { LocksClient, queued, type Reply, tokensIn } from '../support/locks-client.ts'
@@ -272,6 +276,18 @@ describe('a call that overlaps with its retry', () => {
 })
 
 describe('the Locks service', () => {
+  it('lists its holders like those of the library', async (t) => {
+    const { token } = await start('listed')
+    const cluster = new PlainClient(node.clientAddress, loadProtos(), 'balsa.v1.Cluster')
+    t.after(() => cluster.close())
+    const { locks } = await cluster.call('Locks', { prefix: Buffer.from('listed'), limit: 1 })
+    const holder = withTidyValue((locks as LockStatus[])[0]!.queue[0]!, 1)
+    assert.deepEqual(
+      [holder.token, holder.owner?.host, holder.value],
+      [token, 'python-1', Buffer.from('job')],
+    )
+  })
+
   it('refuses bad input, and writes nothing', async () => {
     const valid = { name: 'wrong', id: 'wrong', lease: await grpc.grant() }
     const long = 'wrong'.repeat(20_000)

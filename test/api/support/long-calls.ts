@@ -13,11 +13,12 @@ import { keyAfter } from '../../../src/wire/range.ts'
 import { watchRequest, watchResponse } from '../../../src/wire/watch.ts'
 import { until } from '../../support/until.ts'
 import { ETCD_PROTOS } from '../etcd/support/etcd-client.ts'
+import { LOCKS_PROTOS } from './locks-client.ts'
 import { HTTP_PATHS } from '../../../src/api/etcd/json/paths.ts'
 
 /** Every method of both APIs. */
-export const METHODS = Object.values({ ...loadProtos(), ...ETCD_PROTOS }).flatMap((definition) =>
-  'format' in definition ? [] : Object.values<MethodDefinition<object, object>>(definition),
+export const METHODS = Object.values({ ...loadProtos(), ...LOCKS_PROTOS, ...ETCD_PROTOS }).flatMap(
+  (definition) => ('format' in definition ? [] : Object.values<MethodDefinition<object, object>>(definition)),
 )
 
 export const base64 = (text: string): string => Buffer.from(text).toString('base64')
@@ -215,7 +216,8 @@ const observe: Row['open'] = async (scene) => {
 
 const waitInQueue: Row['open'] = async (scene) => {
   const { name, root } = scene
-  const call = new RawCall(scene).send({ name: base64(name) })
+  const lease = scene.path.startsWith('/balsa.') ? (await root.lease({ ttlMs: 240_000 })).id : undefined
+  const call = new RawCall(scene).send(lease ? { name, id: name, lease } : { name: base64(name) })
   const isQueued = async (): Promise<boolean> => {
     for await (const { key } of root.scan({ prefix: `${name}/` }))
       if (Buffer.from(key).toString() !== scene.key) return true
@@ -249,6 +251,8 @@ export const ROWS: readonly Row[] = [
   { path: '/balsa.v1.Kv/Watch', kind: 'watch', open: watch },
   { path: '/balsa.v1.Kv/Watch', variant: 'standby', kind: 'feed', open: standbyFeed },
   { path: '/balsa.v1.Cluster/Backup', kind: 'backup', open: download({}) },
+  { path: '/balsa.v1.Locks/Lock', kind: 'waiter', open: waitInQueue },
+  { path: '/balsa.v1.Locks/StartJob', kind: 'waiter', open: waitInQueue },
   { path: '/etcdserverpb.Watch/Watch', kind: 'watch', open: etcdWatch },
   { path: '/etcdserverpb.Lease/LeaseKeepAlive', kind: 'requests', open: keepAlive },
   { path: '/etcdserverpb.Maintenance/Snapshot', kind: 'backup', open: download({}) },

@@ -17,6 +17,7 @@ const SITUATIONS = [
   ...['TaskStoppedError', 'LockLostError', 'JobNotRecordedError', 'waits ended INVALID_ARGUMENT'],
   ...['tasks lost TIMEOUT', 'tasks lost UNAUTHENTICATED', 'tasks lost PERMISSION_DENIED'],
   ...['clients closed', 'pauses', 'outages', 'quotas filled', 'dead holders checked against their bound'],
+  ...['service locks', 'service jobs run', 'service jobs done', 'service jobs busy', 'service retries'],
 ]
 
 describe('jobs in the swarm', () => {

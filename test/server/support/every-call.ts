@@ -8,6 +8,7 @@ import { encodeClientFrame, encodeClientHello } from '../../../src/wire/frames.t
 import { encodeCommand } from '../../../src/wire/command.ts'
 import { commandOf, NO_SESSION } from '../../../src/wire/unary/header.ts'
 import { exchangeMethod } from '../../../src/wire/services.ts'
+import { LOCKS_PROTOS } from '../../api/support/locks-client.ts'
 
 export interface Target {
   readonly address: string
@@ -34,6 +35,7 @@ const FIELDS = {
 const REQUESTS: Readonly<Record<string, object>> = {
   '/balsa.v1.Kv/Put': { key: TEXT, value: TEXT },
   '/balsa.v1.Kv/RevokeLease': { lease: 8 },
+  '/balsa.v1.Locks/StartJob': { id: 'job', lease: 7 },
   '/balsa.v1.Cluster/TransferLeadership': { to: 'unknown' },
   '/etcdserverpb.Lease/LeaseRevoke': { ID: 8 },
   '/etcdserverpb.KV/Put': { key: TEXT, value: TEXT },
@@ -105,7 +107,7 @@ async function watchPut(client: BalsaClient): Promise<void> {
 
 /** A call of each method in the service definitions and of the console, and of each kind of HTTP route and library request. */
 export function everyCall(): Map<string, Call> {
-  const methods = Object.values({ ...loadProtos(), ...loadEtcdProtos() })
+  const methods = Object.values({ ...loadProtos(), ...LOCKS_PROTOS, ...loadEtcdProtos() })
     .flatMap((service) => ('format' in service ? [] : Object.values(service)))
     .filter(({ path }) => !path.startsWith('/balsa.v1.Raft/'))
   const pages = ['/metrics', '/livez', '/readyz', '/health', '/version', '/console']
