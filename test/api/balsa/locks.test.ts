@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it, type TestContext } from 'node:test'
-import { LockStore } from '../../../src/api/balsa/locks/store.ts'
+import { invalidCall, LockStore } from '../../../src/api/balsa/locks/store.ts'
 import { EtcdStore } from '../../../src/api/etcd/store.ts'
 import { BalsaClient } from '../../../src/client/client.ts'
 import { setLimit } from '../../../src/client/operator-call.ts'
@@ -210,6 +210,30 @@ describe('Locks.StartJob and FinishJob', () => {
       entries.map((entry) => entry.text()),
       ['mine', 'mine'],
     )
+  })
+
+  it('refuse a caller whose key was overwritten during its wait', async () => {
+    const first = await start('overwritten')
+    const lease = await grpc.grant()
+    const waiting = start('overwritten', { lease })
+    await queued(client, 'overwritten', 2)
+    await client.put(`overwritten/${lease.toString(16)}`, 'mine', { leaseId: `${lease}` })
+    await finish(first, 'failed')
+    assert.deepEqual(
+      [await waiting, await start('overwritten', { lease })],
+      [{ error: 'UNAVAILABLE' }, INVALID],
+    )
+  })
+
+  it('run without details if their key has more data than a response can hold', async (t) => {
+    await client.put('bulky.balsa-job', 'mine')
+    const { get } = LockStore.prototype
+    t.mock.method(LockStore.prototype, 'get', function (this: LockStore, ...args: Parameters<typeof get>) {
+      const isTooLarge = args[0].some((key) => Buffer.from('bulky.balsa-job').equals(key))
+      return isTooLarge ? Promise.reject(invalidCall('the response is too large')) : get.apply(this, args)
+    })
+    const run = await start('bulky')
+    assert.deepEqual([run.decision, run.attempt, await finish(run)], [RUN, 0, { held: true }])
   })
 
   it('are refused by a full quota before a job, but not afterward', async () => {

@@ -134,18 +134,22 @@ class JobStart {
     const read = (more: readonly Uint8Array[]) => this.#store.get([...keys, ...more], this.#caller)
     for (;;) {
       // A job needs permission only for `ID/`, which does not cover its details.
-      const [record, ...entries] = (await read([detailsKey]).catch(skipDetails)) ?? (await read([]))
+      const withDetails = await read([detailsKey]).catch(skipDetails)
+      const [record, ...entries] = withDetails ?? (await read([]))
       const details = entries[locks.length]
       if (!locks.every((lock, i) => isHeld(lock, entries[i])))
         throw await lostPlace(this.#store, request.lease, this.#caller)
       if (hasStarted(entries[0])) return this.#responseFor(locks, details)
       if (record !== undefined) return this.#skip(record, entries[0])
+      // With any other value, no start could ever succeed.
+      if (!WAITING.equals(entries[0]!.value)) throw await lostPlace(this.#store, request.lease, this.#caller)
       const bare = {
         conditions: [...locks.flatMap(whileHeld), hasNoRecord(this.#job)],
         then: [],
         otherwise: [],
       }
-      const outcome = (await this.#startWithDetails(locks, details)) ?? (await this.#markStarted(bare))
+      const outcome =
+        (withDetails && (await this.#startWithDetails(locks, details))) ?? (await this.#markStarted(bare))
       if (outcome.succeeded) return this.#responseFor(locks, detailsEntryIn(outcome))
     }
   }
