@@ -168,7 +168,27 @@ export const INCREMENT: LeveledFields<IncrementOperation> = {
   max: [6, optional(bytes), Bounds],
 }
 
-const increment = leveled<IncrementOperation>(INCREMENT)
+/** A field of unary/integers.ts. Skipping it like an unknown one would drop a bound. No release lets it into the log. */
+const unaryOnly: FieldType<undefined> = Object.freeze({
+  wireType: uint.wireType,
+  missing: () => undefined,
+  size: () => 0,
+  write() {},
+  read() {
+    throw new WireError('only unary calls accept amount, min_sum and max_sum: use value, min and max')
+  },
+})
+
+const increment: MessageType<IncrementOperation> = converted(
+  leveled<IncrementOperation & Partial<Record<'amount' | 'minSum' | 'maxSum', undefined>>>({
+    ...INCREMENT,
+    amount: [7, unaryOnly, First],
+    minSum: [8, unaryOnly, First],
+    maxSum: [9, unaryOnly, First],
+  }),
+  (operation: IncrementOperation) => operation,
+  ({ type, key, value, ttlMs, increment, min, max }) => ({ type, key, value, ttlMs, increment, min, max }),
+)
 
 /** Discards the history before a revision. */
 interface CompactOperation {

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { loadSync } from '@grpc/proto-loader'
 import { integerIn } from '../../../src/kv/counters.ts'
+import { decodeCommand } from '../../../src/wire/command.ts'
 import { INCREMENT, transaction } from '../../../src/wire/operations.ts'
 import { PROTOS } from '../../../src/wire/proto.ts'
 import { WireError } from '../../../src/wire/protobuf.ts'
@@ -85,6 +86,15 @@ describe('integers in unary requests', () => {
       () => transaction.decode(encode('Transaction', { conditions: [{ counter: 1 }] })),
       WireError,
     )
+  })
+
+  it('are refused in a command, which would otherwise lose its bounds', () => {
+    for (const integer of ['amount', 'minSum', 'maxSum']) {
+      const increment = { value: one, [integer]: 0 }
+      const then = [{ transaction: { otherwise: [{ increment }] } }]
+      for (const command of [{ increment }, { transaction: { transaction: { then } } }])
+        assert.throws(() => decodeCommand(encode('Command', command)), /use value, min and max/)
+    }
   })
 
   it('are refused if truncated or too large', () => {
