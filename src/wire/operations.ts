@@ -187,7 +187,15 @@ const increment: MessageType<IncrementOperation> = converted(
     maxSum: [9, unaryOnly, First],
   }),
   (operation: IncrementOperation) => operation,
-  ({ type, key, value, ttlMs, increment, min, max }) => ({ type, key, value, ttlMs, increment, min, max }),
+  ({ type, key, value, ttlMs, increment, min, max }): IncrementOperation => ({
+    type,
+    key,
+    value,
+    ttlMs,
+    increment,
+    min,
+    max,
+  }),
 )
 
 /** Discards the history before a revision. */

@@ -47,6 +47,7 @@ import { EMPTY_RECORD, recordedLease, revisionRecord } from '../../src/wire/revi
 import { followRequest, followResponse, followStatus } from '../../src/wire/follow.ts'
 import { statusRequest } from '../../src/wire/cluster.ts'
 import { logLevelRequest, logLevelResponse } from '../../src/wire/log-level.ts'
+import { jobHandle } from '../../src/wire/unary/locks.ts'
 import { ping } from '../../src/wire/ping.ts'
 
 type Bytes = Uint8Array
@@ -237,6 +238,14 @@ export const DECODERS: readonly Decoder[] = [
     more: false,
     granted: 1,
     expiringKeys: 2,
+  }),
+  withExample('jobHandle', jobHandle, {
+    request: { id: 'a', lease: 7n, lock: 'b', rememberMs: 1, rememberForever: false, noWait: true },
+    idToken: 2,
+    token: 3,
+    details: NAME,
+    startRevision: 4,
+    detailsLease: 8n,
   }),
   withExample('usageReport', usageReport, USAGE),
   withExample('usageRequest', usageRequest, {
