@@ -82,7 +82,7 @@ export interface AssembledNode extends Apis, ConnectedReplica, RequestPath {
   /** @param peerAddress the address at which other nodes reach this one */
   start(peerAddress: string): Promise<void>
   /**
-   * Stops gracefully. A second call skips the waits.
+   * Stops gracefully. A second call skips the waits, except for `finishCalls`.
    *
    * @param finishCalls runs after any handover, while the replica still serves
    */

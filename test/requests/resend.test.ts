@@ -139,7 +139,7 @@ class Origin {
     return codes
   }
 
-  apply(tag?: WriteTag, result: ApplyResult = DONE, term = this.#term): void {
+  applyEntry(tag?: WriteTag, result: ApplyResult = DONE, term = this.#term): void {
     const data = tag === undefined ? NO_BYTES : withTag(NO_BYTES, tag)
     const entry = { kind: EntryKind.Command, index: this.log.index + 1, term, data } as LogEntry
     this.log.apply(entry.index)
@@ -154,7 +154,7 @@ class Origin {
   /** Starts a term, applies its first entry, and leaves time for resends. */
   async elect(id: string): Promise<void> {
     this.follow(id)
-    this.apply(undefined, { ...DONE, revision: 1 })
+    this.applyEntry(undefined, { ...DONE, revision: 1 })
     await this.clock.advance(50)
   }
 }
@@ -166,11 +166,11 @@ for (const method of WRITES) {
         const node = new Origin()
         node.features = features
         const responses = await node.lose(method)
-        node.apply({ ...node.sent[0]!, origin: 1 })
+        node.applyEntry({ ...node.sent[0]!, origin: 1 })
         await node.clock.advance(500)
         assert.equal(node.sent.length, 1)
         await node.elect('n3')
-        node.apply(node.sent[1])
+        node.applyEntry(node.sent[1])
         assert.deepEqual(responses, [])
         await node.elect('n1')
         assert.deepEqual([responses, node.sent.map(({ term }) => term)], [[DONE], [1, 2]])
@@ -192,7 +192,7 @@ for (const method of WRITES) {
         node.fences[0]!.confirm(1)
         await node.clock.advance(100)
         assert.deepEqual([responses, node.sent.length], [[], 1])
-        node.apply(isApplied ? node.sent[0] : undefined)
+        node.applyEntry(isApplied ? node.sent[0] : undefined)
         await node.clock.advance(100)
         assert.deepEqual([responses, node.sent.length], isApplied ? [[DONE], 1] : [[], 2])
       })
@@ -203,7 +203,7 @@ for (const method of WRITES) {
         const responses = node.submit(method)
         node.appended[0]!.request!.fail(leadershipLost('deposed'))
         node.follow(undefined)
-        if (isApplied) node.apply()
+        if (isApplied) node.applyEntry()
         await node.elect('n3')
         assert.deepEqual([responses, node.sent.length], isApplied ? [[DONE], 0] : [[], 1])
       })
@@ -273,7 +273,7 @@ describe('a write in doubt', () => {
   it("gets its entry's refusal", async () => {
     const node = new Origin()
     const responses = await node.lose()
-    node.apply(node.sent[0], refusal('PERMISSION_DENIED', 'no'))
+    node.applyEntry(node.sent[0], refusal('PERMISSION_DENIED', 'no'))
     await node.elect('n3')
     assert.deepEqual([responses, node.sent.length], [['PERMISSION_DENIED, not executed'], 1])
   })
@@ -282,7 +282,7 @@ describe('a write in doubt', () => {
     const node = new Origin()
     const responses = await node.lose()
     node.log.apply(5)
-    node.apply(node.sent[0])
+    node.applyEntry(node.sent[0])
     await node.elect('n3')
     assert.deepEqual(responses, [DONE])
   })

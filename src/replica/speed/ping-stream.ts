@@ -61,7 +61,8 @@ export class PingStream implements IncomingListener {
     this.closed()
   }
 
-  protected received(_message: Ping): void {
+  protected received(message: Ping): void
+  protected received(): void {
     this.send()
   }
 
