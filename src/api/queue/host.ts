@@ -9,7 +9,7 @@ export type Outcome = Branch & { readonly revision: number }
 
 /** The API that a queue serves. Its methods reject with that API's errors. */
 export interface QueueHost {
-  readonly replica: Pick<Replica, 'watches'>
+  readonly replica: Pick<Replica, 'isStopping' | 'watches'>
   /** The errors for a wait whose node stops, and for one whose changes have been compacted. */
   readonly errors: Readonly<Record<'stopped' | 'compacted', Error>>
   errorOf(refusal: ErrorDetail, caller: Caller): Error

@@ -132,7 +132,8 @@ export class KeyQueue {
    * cannot, so the node then does it on its own behalf. If that fails too, the key expires with its lease.
    */
   async leave({ key, token, isNew }: Waiter, caller: Caller): Promise<void> {
-    if (!isNew) return
+    // A node that halts cancels its calls itself, and their callers repeat them elsewhere.
+    if (!isNew || this.#host.replica.isStopping) return
     const withdrawAs = (who: Caller): Promise<boolean> => this.#withdraw(key, [isUnchanged(key, token)], who)
     // The delete must wait for a leader even if the call was canceled.
     const { account, address, authorization, peerName, span } = caller
