@@ -102,6 +102,7 @@ export class Forwarder {
     const { caller, method, responder } = request
     const isRefused = (): boolean => method.kind === 'read' && request.congested
     if (isRefused()) return outcomes.end(attempt)?.fail(tooBusy())
+    const abort = (error: unknown): void => request.abort(error)
     const listener: CallListener = {
       succeeded: (response, trailers) => {
         attempt.call = undefined
@@ -113,18 +114,14 @@ export class Forwarder {
           else this.#respond(request, response)
         }
         const applied = Number(trailers?.get(APPLIED_TRAILER) ?? 0)
-        whenApplied(
-          this.#deps,
-          applied,
-          guarded(finish, (error) => request.abort(error)),
-        )
+        whenApplied(this.#deps, applied, guarded(finish, abort))
       },
-      failed: (cause, trailers) => {
+      failed: guarded((cause, trailers) => {
         attempt.call = undefined
         const error = errorIn(trailers)
         if (error === undefined) failWithoutResponse(outcomes, attempt, cause, leader)
         else failAtLeader(outcomes, attempt, error)
-      },
+      }, abort),
     }
     const bytes = responder.call?.request ?? method.request.encode(request.body)
     const timeoutMs = roundUpTimeout((caller.deadline ?? Infinity) - Date.now())
@@ -240,9 +237,14 @@ class WriteStream implements MessageListener {
       for (const [i, { body }] of responses.entries()) {
         const attempt = attempts[i]
         if (attempt === undefined) continue
-        if (body.type === 'error') failAtLeader(this.#outcomes, attempt, body.error)
-        else if (timedOut || body.type !== 'result') this.#outcomes.end(attempt)?.fail(LAGGING_ERROR)
-        else this.#outcomes.end(attempt)?.succeed(body.result)
+        // This may run inside the driver, where an error would stop the node.
+        try {
+          if (body.type === 'error') failAtLeader(this.#outcomes, attempt, body.error)
+          else if (timedOut || body.type !== 'result') this.#outcomes.end(attempt)?.fail(LAGGING_ERROR)
+          else this.#outcomes.end(attempt)?.succeed(body.result)
+        } catch (error) {
+          attempt.request.abort(error)
+        }
       }
     })
   }
@@ -255,8 +257,13 @@ class WriteStream implements MessageListener {
     const sent = waiting.length - unsent
     this.#waiting.clear()
     const unprocessed = { ...cause, unprocessed: true }
-    for (const [i, attempt] of waiting.entries())
-      failWithoutResponse(this.#outcomes, attempt, i < sent ? cause : unprocessed, this.#leader)
+    for (const [i, attempt] of waiting.entries()) {
+      try {
+        failWithoutResponse(this.#outcomes, attempt, i < sent ? cause : unprocessed, this.#leader)
+      } catch (error) {
+        attempt.request.abort(error)
+      }
+    }
   }
 }
 

@@ -153,7 +153,7 @@ export class OutcomeTracker {
     this.#detectSnapshot(applied.index)
     this.#tracked.set(attempt.sequence, attempt)
     this.#oldestTerm = Math.min(this.#oldestTerm, attempt.term)
-    this.#unsubscribe ??= events.applied.subscribe(this.#applied)
+    this.#unsubscribe ??= events.applied.observe(this.#applied)
   }
 
   readonly #applied = ({ data, index, term }: LogEntry, result: ApplyResult): void => {
@@ -163,7 +163,6 @@ export class OutcomeTracker {
       return
     }
     this.#detectSnapshot(index - 1)
-    this.#seenIndex = index
     const own = this.#appended.size > 0 ? this.#appended.get(`${term}:${index}`) : undefined
     const attempt = own ?? this.#tracked.get(taggedSequence(data, this.#origin))
     // The caller must not have it yet. The leader authenticates callers and renews leases from its own state, so it has
@@ -172,6 +171,8 @@ export class OutcomeTracker {
       attempt.result = result
       attempt.isTraceable = true
     }
+    // Only now, so that an entry that an unexpected error has hidden counts as skipped.
+    this.#seenIndex = index
     if (term <= this.#oldestTerm) return
     this.#oldestTerm = term
     for (const each of [...this.#tracked.values()]) if (each.term < term) this.#settle(each)
@@ -199,13 +200,13 @@ export class OutcomeTracker {
 
   readonly #check = (): void => {
     const { clock, replica } = this.#deps
-    this.#timer = undefined
+    // First, so that an unexpected error does not leave the writes waiting forever.
+    this.#timer = this.#inDoubt.size > 0 ? clock.after(CHECK_INTERVAL_MS, this.#check) : undefined
     this.#detectSnapshot(replica.applied.index)
     this.#settleFenced()
     for (const [attempt, error] of this.#inDoubt)
       if (!attempt.isTraceable || !this.#mayWait(attempt.request)) this.end(attempt)?.fail(error)
     if (this.#inDoubt.size === 0) return this.#appended.clear()
-    this.#timer ??= clock.after(CHECK_INTERVAL_MS, this.#check)
     const leader = replica.leaderHint()
     if (leader !== undefined && leader.term !== this.#fence?.tag.term) this.#requestFence(leader)
   }

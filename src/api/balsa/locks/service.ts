@@ -37,7 +37,10 @@ export function locksRoutes(deps: LockStoreDeps, guards: CallGuards): [string, U
       const result = await run(store, request.decode(call.request), new BlockingCaller(call, guards))
       call.respond(response.encode(result))
     }
-    const handle = (call: UnaryCall): void => void respond(call).catch((error) => call.fail(statusOf(error)))
+    const handle = (call: UnaryCall): void =>
+      void respond(call)
+        .catch((error) => call.fail(statusOf(error)))
+        .catch((error: unknown) => call.fail(internalStatus(error)))
     return [path, { class: 'write', handle }]
   }
   return [
