@@ -75,7 +75,7 @@ describe('api/balsa.proto', () => {
     const shapeOf = (part: ReflectionObject): unknown =>
       part instanceof protobuf.Field
         ? [part.id, part.type, part.repeated, part.map, part.partOf?.name]
-        : part.toJSON()
+        : JSON.stringify(part.toJSON())
     for (const part of own) {
       if (part instanceof protobuf.Namespace) continue
       const name = `${part.parent!.fullName}.${String(part.options?.json_name ?? part.name)}`
