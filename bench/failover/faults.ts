@@ -12,8 +12,8 @@ const HOLD_MS = 1200
 
 interface Fault {
   readonly name: string
-  inject(leader: NodeProcess, cluster: Cluster): Promise<void> | void
-  recover(leader: NodeProcess, cluster: Cluster): Promise<unknown> | void
+  readonly inject: (leader: NodeProcess, cluster: Cluster) => unknown
+  recover(leader: NodeProcess, cluster: Cluster): void
 }
 
 const FAULTS: readonly Fault[] = Object.freeze([
@@ -63,7 +63,7 @@ async function measureFault(cluster: Cluster, number: number): Promise<FaultResu
   const electionMs = Math.round(performance.now() - injectedAt)
   await sleep(HOLD_MS)
   // The calls continue while the old leader returns, which also delivers the messages that were held back.
-  await fault.recover(leader, cluster)
+  fault.recover(leader, cluster)
   await cluster.ready()
   return { system: cluster.name, fault: fault.name, electionMs, ...(await client.finish()) }
 }
