@@ -12,11 +12,11 @@ const HOLD_MS = 1200
 
 interface Fault {
   readonly name: string
-  readonly inject: (leader: NodeProcess, cluster: Cluster) => unknown
+  inject(leader: NodeProcess, cluster: Cluster): Promise<void> | void
   recover(leader: NodeProcess, cluster: Cluster): void
 }
 
-const FAULTS: readonly Fault[] = Object.freeze([
+const FAULTS = Object.freeze<Fault[]>([
   { name: 'kill', inject: (node) => node.stop('SIGKILL'), recover: (node, cluster) => cluster.start(node) },
   { name: 'pause', inject: (node) => node.signal('SIGSTOP'), recover: (node) => node.signal('SIGCONT') },
   {
