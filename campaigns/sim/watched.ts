@@ -24,6 +24,7 @@ import type {
   TransportHandler,
 } from '../../src/transport/transport.ts'
 import type { MessageListener, MessageStream } from '../../src/rpc/message-stream.ts'
+import type { TimesQuery } from '../../src/wire/times.ts'
 
 export interface MachineWatcher {
   applied(entry: LogEntry, result: ApplyResult, hash: string): void
@@ -106,6 +107,10 @@ export class WatchedMachine implements StateMachine {
 
   get archiveAndStandby() {
     return this.#machine.archiveAndStandby
+  }
+
+  readTimes(query: TimesQuery) {
+    return this.#machine.readTimes(query)
   }
 
   keysFrom(from: Uint8Array, limit: number) {

@@ -13,12 +13,13 @@ import {
   archiveAndStandbyState,
   NO_ARCHIVE_OR_STANDBY,
 } from '../wire/archive-and-standby.ts'
+import { bool, message, uint } from '../wire/codec.ts'
 
 /**
- * The first byte of each key in the state store: `c` plus an id for a client session, `e` plus a number for an event
- * waiting to be archived, `l` plus an id for a lease, `m` for the metadata of the whole state, and `r` plus a number
- * for a row of changes. `a` and `b` plus a number are a node's own summaries of rows, which are not part of the state.
- * Numbers are 8 bytes, big-endian, so that the store sorts them correctly.
+ * The first byte of each key in the state store: `c` plus an id for a client session, `d` plus a revision for a page of
+ * times, `e` plus a number for an event waiting to be archived, `l` plus an id for a lease, `m` for the metadata of
+ * the whole state, and `r` plus a number for a row of changes. `a` and `b` plus a number are a node's own summaries of
+ * rows, which are not part of the state. Numbers are 8 bytes, big-endian, so that the store sorts them correctly.
  *
  * Rows sort last, and new rows are only ever appended. Otherwise LevelDB would merge the last table of rows with each
  * new one, rewriting it every time.
@@ -27,6 +28,7 @@ export const Prefix = {
   Summary: 0x61,
   SummaryMasks: 0x62,
   Session: 0x63,
+  Times: 0x64,
   Event: 0x65,
   Lease: 0x6c,
   Meta: 0x6d,
@@ -126,6 +128,17 @@ export function damaged(storeKey: Uint8Array, problem: string, cause?: unknown):
   )
 }
 
+/** The time of day of the last timestamp; see `TimeRecorder`. */
+export interface LastStamp {
+  /** It applies to the revisions after this one. */
+  readonly revision: number
+  readonly timeMs: number
+  /** True once another term has started. */
+  readonly isExpired: boolean
+}
+
+const lastStamp = message<LastStamp>({ revision: [1, uint], timeMs: [2, uint], isExpired: [3, bool] })
+
 /** The metadata of the whole state. It is written last, in the batch that makes a checkpoint take effect. */
 export interface Meta {
   readonly applied: LogPosition
@@ -133,10 +146,12 @@ export interface Meta {
   /** The oldest readable revision. */
   readonly compactedRevision: number
   readonly clusterTimeMs: number
-  /** The set hashes of the current keys, the sessions and the leases. */
+  /** The set hashes of the current keys, the sessions, the leases and the pages of times. */
   readonly keysHash: bigint
   readonly sessionsHash: bigint
   readonly leasesHash: bigint
+  readonly timesHash: bigint
+  readonly lastStamp: LastStamp | undefined
   /** The size of all changes ever written to this store, in bytes. */
   readonly historyBytes: number
   /** The number of the last row. Any later rows belong to an interrupted checkpoint. */
@@ -164,6 +179,8 @@ export const EMPTY_META: Meta = Object.freeze({
   keysHash: 0n,
   sessionsHash: 0n,
   leasesHash: 0n,
+  timesHash: 0n,
+  lastStamp: undefined,
   historyBytes: 0,
   lastRow: 0,
   rows: 0,
@@ -212,6 +229,8 @@ export function encodeMeta(meta: Meta): Uint8Array {
   writer.optionalBytes(19, meta.accessControl.encoded)
   writer.optionalBytes(20, meta.lineage.encoded)
   writer.optionalBytes(21, archiveAndStandbyState.encode(meta.archiveAndStandby))
+  if (meta.timesHash !== 0n) writer.bytes(22, hashBytes(meta.timesHash))
+  if (meta.lastStamp !== undefined) writer.bytes(23, lastStamp.encode(meta.lastStamp))
   return sealedRecord(META_KEY, writer.finish())
 }
 
@@ -277,6 +296,8 @@ function readMeta(reader: Reader, format: number): Meta & { readonly format: num
     else if (tag === 0x9a) meta.accessControl = AccessControl.decode(reader.bytes())
     else if (tag === 0xa2) meta.lineage = Lineage.decode(reader.bytes())
     else if (tag === 0xaa) meta.archiveAndStandby = archiveAndStandbyState.decode(reader.bytes())
+    else if (tag === 0xb2) meta.timesHash = readHash(reader)
+    else if (tag === 0xba) meta.lastStamp = lastStamp.decode(reader.bytes())
     else reader.skip(tag)
   }
   return meta

@@ -7,6 +7,7 @@ import { MIB } from '../units.ts'
  * level.
  */
 export interface KvLimits {
+  readonly times: TimeLimits
   /** The maximum number of sessions. Opening another evicts the one that has been idle the longest. */
   readonly maxSessions: number
   /** The maximum number of unacknowledged responses per session, and therefore of its writes in flight. */
@@ -62,6 +63,9 @@ const MINUTE = 60_000
 
 /** The limits in effect. */
 export const KV_LIMITS: KvLimits = Object.freeze({
+  // A leader starts at most two spans in 1.5 s, so the exact pages last for more than a day. Each further tier covers
+  // twice as long as the one before, and the last is reached after a century. That is at most 213,000 spans.
+  times: Object.freeze({ spansPerPage: 64, exactPages: 2048, pagesPerTier: 64, maxTier: 20 }),
   maxSessions: 10_000,
   maxResponsesPerSession: 4_096,
   maxResponseBytesPerSession: 8 * MIB,
@@ -100,3 +104,13 @@ export const KV_TUNING: KvTuning = Object.freeze({
   // This takes two or three milliseconds.
   workPerTurn: 1500,
 })
+
+/** The size of a `TimeTable`. */
+export interface TimeLimits {
+  /** At least 2. */
+  readonly spansPerPage: number
+  /** The number of pages that are not thinned yet. At least 2. */
+  readonly exactPages: number
+  readonly pagesPerTier: number
+  readonly maxTier: number
+}

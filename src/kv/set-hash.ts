@@ -74,6 +74,7 @@ export const ElementKind = {
   Lease: 5,
   Lineage: 6,
   ArchiveAndStandby: 7,
+  Times: 8,
 } as const
 
 const LOW_SEED = 0x9e37_79b9

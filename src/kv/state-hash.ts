@@ -16,7 +16,7 @@ export type StorePosition = Pick<
 > & { readonly accessControl: Pick<AccessControl, 'checksum'>; readonly lineage: Pick<Lineage, 'checksum'> }
 
 /** The hashes of the individual parts of a state. */
-export type PartHashes = Pick<Meta, 'keysHash' | 'sessionsHash' | 'leasesHash'>
+export type PartHashes = Pick<Meta, 'keysHash' | 'sessionsHash' | 'leasesHash' | 'timesHash'>
 
 /** The hash of everything that replicas at the same applied index have in common, as 16 hexadecimal digits. */
 export function combinedHash(parts: PartHashes, position: StorePosition): string {
@@ -35,7 +35,10 @@ export function combinedHash(parts: PartHashes, position: StorePosition): string
   const archiveAndStandby = archiveAndStandbyState.encode(position.archiveAndStandby)
   if (archiveAndStandby.length > 0)
     store.add(ElementKind.ArchiveAndStandby, crc32(archiveAndStandby), 0, 0, 0, 0)
-  const sum = BigInt.asUintN(64, parts.keysHash + parts.sessionsHash + parts.leasesHash + store.value)
+  const sum = BigInt.asUintN(
+    64,
+    parts.keysHash + parts.sessionsHash + parts.leasesHash + parts.timesHash + store.value,
+  )
   return sum.toString(16).padStart(16, '0')
 }
 
@@ -44,6 +47,7 @@ export class StateHasher {
   readonly #liveKeys = new SetHash()
   readonly #sessions = new SetHash()
   readonly #leases = new SetHash()
+  readonly #times = new SetHash()
   #keyCount = 0
   #sessionCount = 0
 
@@ -74,6 +78,8 @@ export class StateHasher {
       for (const response of session.responses()) session.addResponseTo(this.#sessions, response)
     } else if (storeKey[0] === Prefix.Lease) {
       decodeLease(storeKey, record).addTo(this.#leases)
+    } else if (storeKey[0] === Prefix.Times) {
+      this.#times.add(ElementKind.Times, checkSeal(storeKey, record), 0, 0, 0, 0)
     } else {
       checkSeal(storeKey, record)
     }
@@ -104,6 +110,7 @@ export class StateHasher {
       keysHash: this.#liveKeys.value,
       sessionsHash: this.#sessions.value,
       leasesHash: this.#leases.value,
+      timesHash: this.#times.value,
     }
   }
 }

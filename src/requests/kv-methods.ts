@@ -114,6 +114,7 @@ export const KV_METHODS = withPaths({
   ),
   GetMany: { ...read(reads.getManyRequest, reads.getManyResponse), mayBeLarge: true },
   Range: { ...read(reads.rangeRequest, { ...reads.rangeResponse, decode: encodedRead }), mayBeLarge: true },
+  Times: read(reads.timesRequest, reads.getManyResponse),
   Put: write(writes.putRequest, writes.putResponse),
   PutMany: write(writes.putManyRequest, writes.putManyResponse),
   Delete: write(writes.deleteRequest, writes.deleteResponse),
@@ -200,7 +201,9 @@ export function methodOfRead({
   range,
   leases,
   rights,
+  times,
 }: ReadRequest): Method<ReadRequest, ReadResponse> {
+  if (times !== undefined) return KV_METHODS.Times
   if (rights) return KV_METHODS.Rights
   if (leases !== undefined) return leases.renew ? KV_METHODS.KeepLeaseAlive : KV_METHODS.LeaseTimeToLive
   return range !== undefined ? KV_METHODS.Range : keys.length === 1 ? KV_METHODS.Get : KV_METHODS.GetMany

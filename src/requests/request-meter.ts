@@ -6,7 +6,7 @@ import type { ErrorDetail } from '../wire/error-detail.ts'
 export const METHODS = Object.freeze([
   ...(['Get', 'GetMany', 'Range', 'Put', 'PutMany', 'Delete', 'CompareAndSwap', 'Transaction'] as const),
   ...(['Compact', 'GrantLease', 'RevokeLease', 'KeepLeaseAlive', 'LeaseTimeToLive'] as const),
-  ...(['OpenSession', 'CloseSession', 'Rights', 'ChangeRights', 'Increment'] as const),
+  ...(['OpenSession', 'CloseSession', 'Rights', 'ChangeRights', 'Increment', 'Times'] as const),
 ])
 
 export type MethodName = (typeof METHODS)[number]

@@ -14,6 +14,7 @@ const READ_METHODS: ReadonlySet<MethodName> = new Set([
   'Range',
   'LeaseTimeToLive',
   'Rights',
+  'Times',
 ])
 
 /** A node's counters at one point in time. */

@@ -1,6 +1,7 @@
 import { Writer } from '../wire/protobuf.ts'
 import { type WatchEvent, watchResponse, writeWatchEvent } from '../wire/watch.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
+import type { TimeSpan } from '../wire/times.ts'
 
 /** The format of the messages sent to a watcher. Watchers with the same events and format share one message. */
 export interface EventFormat<Message> {
@@ -42,6 +43,35 @@ export const WATCH_RESPONSE_FORMAT: EventFormat<Uint8Array> = Object.freeze({
   },
   errorMessage: (error: ErrorDetail) => watchResponse.encode({ revision: 0, events: [], error }),
 })
+
+/** The same, with the times of the events. */
+export function formatWithTimes(
+  spansOf: (revisions: number[]) => readonly TimeSpan[],
+): EventFormat<Uint8Array> {
+  return {
+    ...WATCH_RESPONSE_FORMAT,
+    name: 'balsa with times',
+    createBuilder() {
+      const builder = WATCH_RESPONSE_FORMAT.createBuilder()
+      const revisions = new Set<number>()
+      return {
+        add(event) {
+          const { entry, previous = entry } = event
+          revisions.add(entry.modRevision).add(entry.createRevision)
+          revisions.add(previous.modRevision).add(previous.createRevision)
+          return builder.add(event) + revisions.size * MAX_SPAN_BYTES
+        },
+        finish(revision) {
+          const times = { revision: 0, events: [], error: undefined, spans: spansOf([...revisions]) }
+          // Concatenated messages decode as one.
+          return Buffer.concat([builder.finish(revision), watchResponse.encode(times)])
+        },
+      }
+    },
+  }
+}
+
+const MAX_SPAN_BYTES = 38
 
 /**
  * A message is sent once it reaches this size. gRPC clients accept 4 MiB by default, and a single event can be 3 MiB.

@@ -5,7 +5,7 @@ import type { AccessControl } from '../kv/access/access-control.ts'
 import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
 import type { KeyRange } from '../wire/range.ts'
 import type { WatchRequest } from '../wire/watch.ts'
-import { WATCH_RESPONSE_FORMAT, type EventFormat, progressMessageFor } from './events.ts'
+import { WATCH_RESPONSE_FORMAT, type EventFormat, progressMessageFor, formatWithTimes } from './events.ts'
 import {
   comparePositions,
   type Delivery,
@@ -150,6 +150,9 @@ export class Watches {
   /** The fraction of the interval by which the newest connection's progress messages started early. */
   #phase = 0
   #accessControl: AccessControl
+  readonly #formatWithTimes = formatWithTimes(
+    (revisions) => this.#deps.state.machine.readTimes({ revisions }).spans,
+  )
 
   constructor(deps: WatchesDeps) {
     this.#deps = deps
@@ -198,7 +201,7 @@ export class Watches {
   open(
     request: WatchRequest,
     sink: WatchSink<unknown>,
-    format: EventFormat<unknown> = WATCH_RESPONSE_FORMAT,
+    format: EventFormat<unknown> = request.times ? this.#formatWithTimes : WATCH_RESPONSE_FORMAT,
   ): OpenWatch {
     const { machine } = this.#deps.state
     const { from, to, revision, previous } = request

@@ -2,8 +2,8 @@ import { keyString } from './transaction.ts'
 import type { Operation, Command } from './types.ts'
 import type { Term } from '../raft/types.ts'
 import { decodeCommand } from './command.ts'
-import { bytes, list, message, type MessageType, ownBytes, packed, uint } from './codec.ts'
-import { type Reader, varintSize, type Writer } from './protobuf.ts'
+import { bytes, list, message, type MessageType, ownBytes, packed, uint, uintItem } from './codec.ts'
+import type { Writer } from './protobuf.ts'
 
 /** The maximum size of a fast write. Votes carry every write that a node holds, so larger ones take the normal path. */
 export const MAX_FAST_BYTES = 64 * 1024
@@ -112,19 +112,12 @@ export interface Holdings extends Holding {
   readonly notHeld: readonly number[]
 }
 
-/** A request id in a packed list. */
-const id = {
-  size: varintSize,
-  write: (writer: Writer, value: number) => writer.varint(value),
-  read: (reader: Reader) => reader.uint(),
-}
-
 export const holdings: MessageType<Holdings> = message<Holdings>({
   term: [1, uint],
   configuration: [2, uint],
   quorum: [3, uint],
-  held: [4, packed(id, 'ids')],
-  notHeld: [5, packed(id, 'ids')],
+  held: [4, packed(uintItem, 'ids')],
+  notHeld: [5, packed(uintItem, 'ids')],
   rights: [6, uint],
 })
 

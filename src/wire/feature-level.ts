@@ -60,9 +60,11 @@ export const Level = Object.freeze({
   SignedTokens: 14,
   /** Sessions keep a checksum of each write, and refuse another write with the same sequence number. */
   WriteChecksums: 15,
+  /** The state has a table of the times at which revisions were written. */
+  Times: 16,
 })
 
 export type Level = (typeof Level)[keyof typeof Level]
 
 /** The highest level that this version supports. */
-export const NEWEST_LEVEL = Level.WriteChecksums
+export const NEWEST_LEVEL = Level.Times

@@ -2,6 +2,7 @@ import type { LeaseStatus } from './leases.ts'
 import { bool, bytes, type Fields, message, type MessageType, optional, uint } from './codec.ts'
 import { NO_BYTES } from './protobuf.ts'
 import type { AccessTable } from './access-control.ts'
+import type { TimesResult } from './times.ts'
 
 /** The keys in [from, to), in byte order. Without `to`, there is no upper bound. */
 export interface KeyRange {
@@ -50,6 +51,7 @@ export interface ReadExtras {
   readonly leases?: readonly LeaseStatus[] | undefined
   /** All users and roles, if requested. */
   readonly rights?: AccessTable | undefined
+  readonly times?: TimesResult | undefined
 }
 
 /** A query for all entries of a range, to use as defaults. */

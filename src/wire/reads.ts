@@ -36,6 +36,7 @@ import {
 import { rangeQuery, type RangeQuery, type ReadExtras } from './range.ts'
 import { type AccessTable, accessTable } from './access-control.ts'
 import type { KeyEntry } from './types.ts'
+import { type TimesQuery, timesQuery, type TimesResult, timesResult } from './times.ts'
 
 /** How a read is served: confirmed by a majority, from any one node's state, or under the leader's lease. */
 export type Consistency = 'linearizable' | 'stale' | 'lease'
@@ -51,6 +52,8 @@ export interface ReadRequest {
   readonly rights?: boolean | undefined
   /** With `rights`: only the caller and their roles. */
   readonly own?: boolean | undefined
+  /** Mutually exclusive with all of the above. */
+  readonly times?: TimesQuery | undefined
   readonly consistency: Consistency
   /** Read the keys as of this revision of the store. 0 for the latest. */
   readonly revision: number
@@ -112,6 +115,7 @@ export const READ_REQUEST: Fields<ReadRequest & { readonly readContext?: undefin
   leases: [6, optional(leaseQuery, 'leases')],
   rights: [7, unlessZero(bool)],
   own: [8, unlessZero(bool)],
+  times: [9, optional(timesQuery, 'times')],
 } as const)
 
 export const readRequest: MessageType<ReadRequest> = converted<ReadRequest, ReadRequest>(
@@ -126,11 +130,11 @@ function asIs<T>(value: T): T {
 
 /** Returns a decoded read unchanged. Throws a WireError if it requests more than one kind of data. */
 export function assertOneKind<Read extends ReadRequest>(read: Read): Read {
-  const { keys, range, leases, rights } = read
-  if (range === undefined && leases === undefined && rights === undefined) return read
-  const others = [range, leases, rights].filter((each) => each !== undefined)
+  const { keys, range, leases, rights, times } = read
+  if (range === undefined && leases === undefined && rights === undefined && times === undefined) return read
+  const others = [range, leases, rights, times].filter((each) => each !== undefined)
   if (keys.length > 0 || others.length > 1)
-    throw new WireError('a read can request only one of keys, a range, leases or rights')
+    throw new WireError('a read can request only one of keys, a range, leases, rights or times')
   return read
 }
 
@@ -162,6 +166,7 @@ export function readResultSize(revision: number, entries: FoundEntries, rest?: R
   if (rest === undefined) return size
   for (const lease of rest.leases ?? []) size += leaseStatus.size(6, lease, true)
   if (rest.rights !== undefined) size += accessTable.size(7, rest.rights, true)
+  if (rest.times !== undefined) size += timesResult.size(8, rest.times, true)
   return size + (rest.more ? 2 : 0) + optionalUintSize(rest.count)
 }
 
@@ -219,6 +224,7 @@ export function writeReadResult(
   writer.optionalUint(5, rest.count)
   for (const lease of rest.leases ?? []) leaseStatus.write(writer, 6, lease, true)
   if (rest.rights !== undefined) accessTable.write(writer, 7, rest.rights, true)
+  if (rest.times !== undefined) timesResult.write(writer, 8, rest.times, true)
 }
 
 function readReadResult(reader: Reader): ReadResult {
@@ -228,6 +234,7 @@ function readReadResult(reader: Reader): ReadResult {
   let more = false
   let count = 0
   const leases: LeaseStatus[] = []
+  let times: TimesResult | undefined
   let rights: AccessTable | undefined
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x08) revision = reader.uint()
@@ -243,9 +250,11 @@ function readReadResult(reader: Reader): ReadResult {
       assertRoom(leases.length, 'leases')
       leases.push(leaseStatus.read(reader))
     } else if (tag === 0x3a) rights = accessTable.read(reader)
+    else if (tag === 0x42) times = timesResult.read(reader)
     else reader.skip(tag)
   }
   if (rights !== undefined) return { revision, entries, rest: { more, count, rights } }
+  if (times !== undefined) return { revision, entries, rest: { more, count, times } }
   if (leases.length > 0) return { revision, entries, rest: { more, count, leases } }
   return more || count > 0 ? { revision, entries, rest: { more, count } } : { revision, entries }
 }

@@ -54,6 +54,8 @@ describe('records', () => {
       keysHash: 2n ** 64n - 1n,
       sessionsHash: 1n,
       leasesHash: 2n ** 63n,
+      timesHash: 5n,
+      lastStamp: { revision: 7, timeMs: 1_800_000_000_000, isExpired: true },
       historyBytes: 2 ** 45,
       lastRow: 2 ** 40 + 1,
       rows: 2 ** 28,

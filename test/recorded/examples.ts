@@ -285,7 +285,7 @@ const HELD_MESSAGES: readonly Message[] = [
 const metaRecord = { encode: encodeMeta, decode: (bytes: Uint8Array) => decodeMeta(bytes) }
 const meta = {
   ...{ applied: previous, revision: 2, compactedRevision: 3, clusterTimeMs: 4, historyBytes: 5, lastRow: 6 },
-  ...{ rows: 7, keysHash: 8n, sessionsHash: 9n, leasesHash: 10n },
+  ...{ rows: 7, keysHash: 8n, sessionsHash: 9n, leasesHash: 10n, timesHash: 0n, lastStamp: undefined },
   marks: [{ clusterTimeMs: 1, revision: 2, historyBytes: 3 }],
   configuration: { index: 5, configuration: joint },
   featureLevel: 0,

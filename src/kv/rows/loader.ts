@@ -237,7 +237,7 @@ class Loader {
  * checkpoint are already gone, because the store removes them when it is opened.
  */
 export async function assertEmpty(reader: StateReader): Promise<void> {
-  for (const prefix of [Prefix.Row, Prefix.Session, Prefix.Lease, Prefix.Event]) {
+  for (const prefix of [Prefix.Row, Prefix.Session, Prefix.Lease, Prefix.Event, Prefix.Times]) {
     for await (const page of reader.scan(prefixBytes(prefix))) {
       if (page.length > 0) throw damaged(META_KEY, 'it is missing, but other records exist')
     }

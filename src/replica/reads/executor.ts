@@ -46,6 +46,10 @@ export function executeRead(
   if (leases !== undefined && body.scan === undefined) return deps.leases.serveQuery(request, leases)
   const incomplete = copyRefusal(machine.archiveAndStandby)
   if (incomplete !== undefined) return request.fail(incomplete)
+  if (body.times !== undefined) {
+    const rest = { ...NO_REST, times: machine.readTimes(body.times) }
+    return request.succeed({ revision: machine.revision, entries: [], rest })
+  }
   if (body.scan !== undefined) return longReads.submit(body.scan(machine), request)
   if (range !== undefined) {
     const pageBytes = Math.min(body.pageBytes ?? Infinity, maxResponseBytes)

@@ -16,9 +16,12 @@ import type { SnapshotSender } from '../state/snapshot-sender.ts'
 import { startUpkeep } from '../state/upkeep.ts'
 import { ClusterClock, ownEntries } from '../writes/own-entries.ts'
 import { KeptResponses, type KeptResponsesDeps } from '../health/kept-responses.ts'
+import { Stamper } from '../writes/stamper.ts'
+import { Level } from '../../wire/feature-level.ts'
+import { decodeTimeStamp } from '../../wire/command.ts'
 
 /** Everything that a driver and its subscribers are built from. */
-export type DriverParts = Omit<DriverDeps, 'guard' | 'notes' | 'reads' | 'snapshots'> &
+export type DriverParts = Omit<DriverDeps, 'guard' | 'notes' | 'reads' | 'snapshots' | 'stamper'> &
   HeartbeatNotesDeps &
   Omit<RequestGuardDeps, 'responses'> &
   KeptResponsesDeps & {
@@ -102,6 +105,7 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
       reads,
       scheduler,
       snapshots,
+      stamper: wireStamper(parts),
       state,
       transport,
     },
@@ -121,13 +125,24 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
   events.advanced.subscribe(watches.applied.bind(watches))
   events.replaced.subscribe(() => watches.stateReplaced())
   events.peerConnected.subscribe(() => (clusterClock.isStampWanted = true))
-  events.applied.subscribe(({ index, kind }) => {
-    if (kind !== EntryKind.Time) return
+  events.applied.subscribe(({ index, kind, data }) => {
+    // A stamp without cluster time has a client's write waiting behind it.
+    if (kind !== EntryKind.Time || decodeTimeStamp(data) === 0) return
     parts.digests.add(index, state.machine.stateHash())
     for (const listener of events.stamped.listeners) listener()
   })
   startUpkeep({ checkpointer, clock, driver, events, trimmer })
   return { driver, watches }
+}
+
+function wireStamper({ clock, events, levels, state }: DriverParts): Stamper {
+  // The members' level covers the writes that follow a rise of the level before it is applied.
+  const stamper = new Stamper(
+    clock,
+    () => state.machine.featureLevel >= Level.Times || levels.common >= Level.Times,
+  )
+  events.status.subscribe(() => stamper.reset())
+  return stamper
 }
 
 interface LeaderEntryParts extends Pick<

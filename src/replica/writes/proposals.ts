@@ -4,6 +4,7 @@ import type { ApplyResult } from '../../kv/types.ts'
 import type { AccessChange } from '../../wire/access-control.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
+import type { Stamper } from './stamper.ts'
 
 /**
  * The maximum size of a batch in bytes, not counting the oldest write. A disk takes barely longer to write this much
@@ -57,6 +58,7 @@ export interface ProposalLimits {
  */
 export class Proposals {
   readonly #limits: ProposalLimits
+  readonly #stamper: Stamper | undefined
   #queued: PendingWrite[] = []
   /** The writes returned by `next`, until `placed` is called. */
   #batch: PendingWrite[] = []
@@ -83,7 +85,8 @@ export class Proposals {
   /** The sources of the writes that did not fit in the last batch. */
   #backlogged: ReadonlySet<unknown> = NO_SOURCES
 
-  constructor(limits: ProposalLimits) {
+  constructor(limits: ProposalLimits, stamper?: Stamper) {
+    this.#stamper = stamper
     this.#limits = limits
   }
 
@@ -113,7 +116,9 @@ export class Proposals {
       this.#queued = rest
       this.#backlogged = new Set(rest.map(sourceOf))
     }
-    return this.#batch
+    const stamped = this.#stamper?.stamp(this.#batch) ?? this.#batch
+    if (stamped !== this.#batch) this.#queuedBytes += bytesOf(stamped) - bytesOf(this.#batch)
+    return (this.#batch = stamped)
   }
 
   /**
@@ -318,6 +323,10 @@ export class Proposals {
       this.#head = 0
     }
   }
+}
+
+function bytesOf(writes: readonly PendingWrite[]): number {
+  return writes.reduce((sum, { data }) => sum + data.length, 0)
 }
 
 /** The waiting writes, split in two. Both parts are in arrival order. */

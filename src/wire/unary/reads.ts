@@ -53,3 +53,15 @@ export const rangeRequest: Codec<ReadRequest> = converted<ReadRequest, ReadReque
 
 /** RangeResponse has the fields of ReadResult. */
 export const rangeResponse: Codec<ReadResult, ReadResponse> = readResult as Codec<ReadResult, ReadResponse>
+
+/** TimesRequest has two of the fields of ReadRequest. Its response is a ReadResult. */
+export const timesRequest: Codec<ReadRequest> = converted(
+  message<Pick<ReadRequest, 'consistency' | 'times'>>({ consistency, times: READ_REQUEST.times }),
+  (request: ReadRequest) => request,
+  (request): ReadRequest => ({
+    ...request,
+    keys: [],
+    revision: 0,
+    times: request.times ?? { revisions: [] },
+  }),
+)

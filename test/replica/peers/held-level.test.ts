@@ -76,6 +76,7 @@ describe('--max-feature-level', () => {
       Issuers: [['issuer', 'rm', 'sso']],
       IdleSessions: [],
       WriteChecksums: [],
+      Times: [],
       SignedTokens: [['auth', 'refuse-old-tokens']],
       Bounds: [
         ['incr', 'seats', '--max', '5'],

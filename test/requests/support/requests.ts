@@ -145,6 +145,7 @@ export const REQUESTS: Readonly<
       }),
     ],
   ],
+  Times: [['user', reads.timesRequest.encode({ keys: [], times: { revisions: [2], atMs: 1 }, ...now })]],
   Rights: [['root', bytes('')]],
   IssueToken: [['user', issueTokenRequest.encode({ ttlSeconds: 60 })]],
   OpenSession: [['user', sessions.openSessionRequest.encode({ ttlMs: 0 })]],
