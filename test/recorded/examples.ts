@@ -380,6 +380,12 @@ export const EXAMPLES: readonly Example[] = [
   example('Get, answer', reads.getResponse, { revision: 300, entry }),
   example('GetMany', reads.getManyRequest, { keys: [key], consistency, revision: 300 }),
   example('GetMany, answer', reads.getManyResponse, { revision: 300, entries: [entry, undefined] }),
+  example('Times', reads.timesRequest, {
+    keys: [],
+    times: { revisions: [2, 300], atMs: 1_800_000_000_000 },
+    consistency,
+    revision: 0,
+  }),
   example('Range', reads.rangeRequest, { keys: [], range, consistency, revision: 300 }),
   example('Range, answer', reads.rangeResponse, {
     revision: 300,

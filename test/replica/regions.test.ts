@@ -133,6 +133,9 @@ describe('on a fast network', () => {
   it('an entry costs each follower an append, a reply and a notice, even the one that acknowledges late', () =>
     across('AAA', (cluster, ids) => {
       cluster.setSyncMs(ids[2]!, 1.5)
+      // The first write shares its append with a timestamp.
+      cluster.write()
+      cluster.advance(20)
       const { core } = cluster.replica(ids[0]!)
       const before = core.commitIndex
       const { messages } = observe(cluster)

@@ -1,4 +1,4 @@
-import type { TimeSpan } from '../../wire/times.ts'
+import { type TimeSpan, isApproximate } from '../../wire/times.ts'
 import { Prefix, prefixBytes } from '../layout.ts'
 import { ElementKind, SetHash } from '../set-hash.ts'
 import type { StateChange, StateReader } from '../types.ts'
@@ -45,7 +45,7 @@ export class TimeTable {
   append(span: TimeSpan): void {
     const spans = this.#pages.at(-1)?.spans() ?? []
     const last = spans.at(-1)
-    if (last?.earliestMs === span.earliestMs && last.lastRevision + 1 === span.firstRevision)
+    if (last !== undefined && continues(last, span))
       return this.#splice(-1, 1, new TimePage(0, spans.with(-1, union(last, span))))
     if (spans.length < this.#limits.spansPerPage)
       return this.#splice(-1, 1, new TimePage(0, [...spans, span]))
@@ -95,6 +95,14 @@ function joinClosest(spans: TimeSpan[]): void {
     if (latestMs - earliestMs < shortestMs) [closest, shortestMs] = [i, latestMs - earliestMs]
   }
   spans.splice(closest, 2, union(spans[closest]!, spans[closest + 1]!))
+}
+
+function continues(older: TimeSpan, newer: TimeSpan): boolean {
+  return (
+    older.lastRevision + 1 === newer.firstRevision &&
+    older.earliestMs === newer.earliestMs &&
+    isApproximate(older) === isApproximate(newer)
+  )
 }
 
 function union(older: TimeSpan, newer: TimeSpan): TimeSpan {
