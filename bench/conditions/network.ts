@@ -15,11 +15,11 @@ const SAMPLES = 21
 const EVENT_TIMEOUT_MS = 10_000
 const LOSS_RATE = 0.01
 
-/** The clusters mostly wait for the network, so they are measured at the same time. */
 function overNetwork(trial: Trial, measure: (subject: Subject) => Promise<void>): Promise<void> {
   return withSubjects(trial.contestants, { hasNetwork: true }, async (subjects) => {
     await Promise.all(subjects.map((subject) => warmUp(subject, trial)))
-    await Promise.all(subjects.map(measure))
+    // One at a time, or their calls would wait for each other in this process, which also relays their messages.
+    for (const subject of subjects) await measure(subject)
   })
 }
 
@@ -77,8 +77,13 @@ async function measureLibrary(subject: Subject, { scaled, report }: Trial): Prom
   const { BalsaClient } = (await import(library.href)) as typeof Library
   const client = new BalsaClient({ endpoints: subject.cluster.endpoints })
   try {
-    await client.put('connected', '')
-    const locks = await oneAtATime(scaled(11), async (i) => {
+    // Like the puts, these calls are measured after a warm-up.
+    await Promise.all(
+      Array.from({ length: scaled(10) }, async (_, caller) => {
+        for (let i = 0; i < scaled(30); i++) await client.runOnce(`warm-up-${caller}-${i}`, () => {})
+      }),
+    )
+    const locks = await oneAtATime(scaled(SAMPLES), async (i) => {
       const startedAt = performance.now()
       const lock = await client.lock(`lock-${i}`)
       const lockMs = performance.now() - startedAt
@@ -86,7 +91,7 @@ async function measureLibrary(subject: Subject, { scaled, report }: Trial): Prom
       return lockMs
     })
     report(subject, 'Taking a free lock at A', [medianOf(locks)])
-    const runs = await oneAtATime(scaled(11), (i) => timed(() => client.runOnce(`job-${i}`, () => {})))
+    const runs = await oneAtATime(scaled(SAMPLES), (i) => timed(() => client.runOnce(`job-${i}`, () => {})))
     report(subject, '`runOnce` of an empty task at A', [medianOf(runs)])
   } finally {
     await client.close()
