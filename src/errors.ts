@@ -50,6 +50,7 @@ export const REASONS = Object.freeze({
   NOT_ARCHIVED: 'RESOURCE_EXHAUSTED',
   QUOTA_EXCEEDED: 'RESOURCE_EXHAUSTED',
   RATE_LIMITED: 'RESOURCE_EXHAUSTED',
+  TIME_NOT_RETAINED: 'COMPACTED',
 } as const satisfies Readonly<Record<string, ErrorCode>>)
 
 export type ErrorReason = keyof typeof REASONS
@@ -244,10 +245,16 @@ export class CompactedError extends BalsaError {
   readonly retryable = false
   /** The oldest revision that was still readable when the node responded. */
   readonly oldestRevision: number | undefined
+  /** With the reason TIME_NOT_RETAINED: the earliest time that can be read, if there is one. */
+  declare readonly earliestTime?: Date
 
-  constructor(message: string, options: BalsaErrorOptions & { oldestRevision?: number | undefined } = {}) {
+  constructor(
+    message: string,
+    options: BalsaErrorOptions & { oldestRevision?: number | undefined; earliestTime?: Date } = {},
+  ) {
     super(message, options)
     this.oldestRevision = options.oldestRevision
+    if (options.earliestTime !== undefined) this.earliestTime = options.earliestTime
   }
 }
 

@@ -97,6 +97,7 @@ const BY_REASON: Readonly<Record<ErrorReason, EtcdError | undefined>> = Object.f
   // Keep Balsa's message, which names the prefix and its limit.
   QUOTA_EXCEEDED: undefined,
   RATE_LIMITED: errors.tooManyRequests,
+  TIME_NOT_RETAINED: undefined,
   NOT_ARCHIVED: error(
     FAILED_PRECONDITION,
     'the archive still needs this history: see `balsa archive status`',

@@ -5,6 +5,8 @@ const DAY = /(?<day>\d{4}-\d\d-\d\d|today|yesterday)/
 const CLOCK = /(?<hour>[01]?\d|2[0-3]):(?<minute>[0-5]\d)(?::(?<second>[0-5]\d(?:\.\d+)?))?/
 const ZONE = /(?<zone>z|utc|(?<zoneHours>[+-](?:0\d|1[0-4]))(?::?(?<zoneMinutes>[0-5]\d))?)/
 const TIME = new RegExp(`^(?:${DAY.source}[ t]?)?(?:${CLOCK.source})? ?${ZONE.source}?$`)
+/** The marks around an approximate time, which may have been pasted with it. */
+const APPROXIMATION = /^~| \(up to \w+ earlier\)$/g
 
 /**
  * Parses a human-friendly time into milliseconds since the epoch: an age (`5m`, `1h30m ago`), a time of day (`10:31`,
@@ -12,7 +14,7 @@ const TIME = new RegExp(`^(?:${DAY.source}[ t]?)?(?:${CLOCK.source})? ?${ZONE.so
  * to the local time zone.
  */
 export function parseTime(text: string, nowMs = Date.now()): number {
-  const normalized = text.trim().toLowerCase()
+  const normalized = text.trim().toLowerCase().replace(APPROXIMATION, '')
   const ageMs = durationMs(normalized.replace(/ago$/, ''))
   if (ageMs !== undefined) {
     // Grafana and systemd read M as months. After hours, as in 1H30M, it can only be minutes.

@@ -32,6 +32,7 @@ const EXPECTED: Readonly<
       | 'READ_ONLY'
       | 'QUOTA_EXCEEDED'
       | 'RATE_LIMITED'
+      | 'TIME_NOT_RETAINED'
     >,
     Expected
   >

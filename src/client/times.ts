@@ -1,0 +1,224 @@
+import { inspect, types } from 'node:util'
+import { type Clock, timeOfDay } from '../clock.ts'
+import { type BalsaError, CompactedError, InvalidArgumentError } from '../errors.ts'
+import type { ReadResult } from '../wire/reads.ts'
+import {
+  isApproximate,
+  MAX_TIME_SPANS,
+  type PointInTime,
+  spanOf,
+  type TimeSpan,
+  type TimesQuery,
+  type TimesResult,
+} from '../wire/times.ts'
+import type { KeyEntry } from '../wire/types.ts'
+import { checkArray, checkOptions, checkRevision, checkTimeout, type ReadOptions } from './arguments.ts'
+import { promiseOf } from './promise.ts'
+
+/** The period in which a revision was written, by the leader's clock. */
+export interface RevisionTime {
+  /** The start of the period. Revisions that were written close together share it. */
+  readonly date: Date
+  /** The end of the period. */
+  readonly latest: Date
+  /** True if the period is longer than two seconds. */
+  readonly approximate: boolean
+}
+
+/** The store's revision at a time. */
+export interface RevisionAtTime {
+  readonly revision: number
+  /** The changes around that time have approximate or unknown times, so the store may have been further ahead. */
+  readonly approximate: boolean
+  /** A leader's clock was set back, so the time occurred more than once. This is the likeliest occurrence. */
+  readonly ambiguous: boolean
+}
+
+export type TimesOptions = Pick<ReadOptions, 'timeoutMs' | 'signal' | 'consistency'>
+
+/** @internal An entry whose times were requested has the known spans of its revisions, among others. */
+export interface TimedEntry extends KeyEntry {
+  readonly spans?: readonly TimeSpan[]
+}
+
+/** @internal The part of `Requests` that is used here. */
+export interface TimesSource {
+  readonly clock: Clock
+  readonly timeoutMs: number
+  readTimes(
+    query: TimesQuery,
+    options: TimesOptions | undefined,
+    complete: (result: ReadResult) => void,
+    reject: (error: BalsaError) => void,
+  ): void
+}
+
+const OPTIONS = new Set<string>(['timeoutMs', 'signal', 'consistency'] satisfies (keyof TimesOptions)[])
+
+const NO_TIMES: TimesResult = Object.freeze({ spans: [], compactedRevision: 0 })
+
+/** A time may be this many milliseconds in the future, because it may come from another machine's clock. */
+const MAX_SKEW_MS = 5000
+
+/** @internal Sends one valid query. A node of an older release knows no times. */
+export function queryTimes(
+  requests: TimesSource,
+  query: TimesQuery,
+  options?: TimesOptions,
+): Promise<TimesResult> {
+  return new Promise((resolve, reject) =>
+    requests.readTimes(
+      query,
+      options,
+      ({ rest }) => resolve(rest?.times ?? NO_TIMES),
+      (error) => {
+        // Such a node sees a read without keys.
+        if (error.reason === 'INVALID_REQUEST' && error.diagnosis === undefined) resolve(NO_TIMES)
+        else reject(error)
+      },
+    ),
+  )
+}
+
+/** @internal Undefined if the revision is in none of the spans. */
+export function timeIn(spans: readonly TimeSpan[], revision: number): RevisionTime | undefined {
+  const span = spanOf(spans, revision)
+  if (span === undefined) return undefined
+  return {
+    date: new Date(span.earliestMs),
+    latest: new Date(span.latestMs),
+    approximate: isApproximate(span),
+  }
+}
+
+/** @internal See `BalsaClient.timesOf`. */
+export function timesOf(
+  requests: TimesSource,
+  revisions: readonly number[],
+  options: TimesOptions | undefined,
+): Promise<(RevisionTime | undefined)[]> {
+  return promiseOf('timesOf', undefined, (resolve, reject) => {
+    const checked = Array.from(checkArray('revisions', revisions), checkRevision)
+    new TimesCall(requests, checkOptions(options, OPTIONS))
+      .spansOf(checked)
+      .then((spans) => resolve(checked.map((revision) => timeIn(spans, revision))), reject)
+  })
+}
+
+/** @internal See `BalsaClient.revisionAt`. */
+export function revisionAt(
+  requests: TimesSource,
+  time: Date,
+  options: TimesOptions | undefined,
+): Promise<RevisionAtTime> {
+  return promiseOf('revisionAt', undefined, (resolve, reject) => {
+    const complete = (point: PointInTime): void =>
+      resolve({ revision: point.revision, approximate: point.isApproximate, ambiguous: point.isAmbiguous })
+    new TimesCall(requests, checkOptions(options, OPTIONS))
+      .pointAt(checkDate('the time', time), 'revision')
+      .then(complete, reject)
+  })
+}
+
+/** @internal Surrounds a read with the lookups for its options `at` and `times`. */
+export async function readWithTimes(
+  requests: TimesSource,
+  options: ReadOptions,
+  read: (options: ReadOptions) => Promise<ReadResult>,
+): Promise<ReadResult> {
+  const { times } = options
+  const call = new TimesCall(requests, options)
+  const atMs = checkAt(options)
+  const { revision } = atMs === undefined ? options : await call.pointAt(atMs, 'revision')
+  const result = await read({ ...call.options, revision })
+  if (!times) return result
+  const revisions = result.entries.flatMap((entry) =>
+    entry ? [entry.createRevision, entry.modRevision] : [],
+  )
+  const spans = await call.spansOf(revisions)
+  return {
+    ...result,
+    entries: result.entries.map((entry): TimedEntry | undefined => entry && { ...entry, spans }),
+  }
+}
+
+/** @internal Returns the option `at` in Unix milliseconds. Throws InvalidArgumentError. */
+export function checkAt({ at, revision }: ReadOptions): number | undefined {
+  if (at === undefined) return undefined
+  if (revision !== undefined) throw new InvalidArgumentError('at and revision cannot be combined')
+  return checkDate('at', at)
+}
+
+/** @internal Returns Unix milliseconds. Throws InvalidArgumentError. */
+export function checkDate(label: string, date: Date): number {
+  if (types.isDate(date) && !Number.isNaN(date.getTime())) return date.getTime()
+  throw new InvalidArgumentError(`${label} must be a valid Date, not ${inspect(date)}`)
+}
+
+/** @internal The lookups of one call, which share its timeout. */
+export class TimesCall {
+  readonly #requests: TimesSource
+  readonly #options: TimesOptions
+  readonly #timeoutMs: number
+  readonly #startedAt: number
+
+  constructor(requests: TimesSource, { timeoutMs, signal, consistency }: TimesOptions = {}) {
+    this.#requests = requests
+    this.#options = { signal, consistency }
+    this.#timeoutMs = checkTimeout(timeoutMs ?? requests.timeoutMs)
+    this.#startedAt = requests.clock.now()
+  }
+
+  /** The options for the call's next request. */
+  get options(): TimesOptions {
+    const elapsedMs = Math.floor(this.#requests.clock.now() - this.#startedAt)
+    return { ...this.#options, timeoutMs: Math.max(1, this.#timeoutMs - elapsedMs) }
+  }
+
+  /** The known spans of any number of revisions, in ascending order. */
+  async spansOf(revisions: readonly number[]): Promise<TimeSpan[]> {
+    const sorted = [...new Set(revisions)].sort((a, b) => a - b)
+    const results: Promise<TimesResult>[] = []
+    for (let start = 0; start < sorted.length; start += MAX_TIME_SPANS)
+      results.push(this.#query({ revisions: sorted.slice(start, start + MAX_TIME_SPANS) }))
+    return (await Promise.all(results)).flatMap(({ spans }) => spans)
+  }
+
+  /**
+   * Finds the store's position at a time, unless that is in the future or before the retained history.
+   *
+   * @param needed the revision that the caller is going to read
+   */
+  async pointAt(atMs: number, needed: 'revision' | 'revisionBefore'): Promise<PointInTime> {
+    const result = await this.#query({ revisions: [], atMs: Math.max(0, atMs) })
+    const { point, compactedRevision } = result
+    if (point === undefined || point[needed] < compactedRevision) throw notRetained(atMs, result)
+    if (atMs <= timeOfDay(this.#requests.clock) + MAX_SKEW_MS) return point
+    // The leader's clock may be ahead of this one, and every time that it has recorded must be accepted.
+    const { spans } = await this.#query({ revisions: [], fromRevision: point.revision })
+    if (spans.some(({ latestMs }) => atMs <= latestMs + MAX_SKEW_MS)) return point
+    throw new InvalidArgumentError(`${new Date(atMs).toISOString()} is in the future; check the time zone`, {
+      reason: 'FUTURE_REVISION',
+    })
+  }
+
+  #query(query: TimesQuery): Promise<TimesResult> {
+    return queryTimes(this.#requests, query, this.options)
+  }
+}
+
+function notRetained(atMs: number, { point, earliestMs, compactedRevision }: TimesResult): CompactedError {
+  const options = { reason: 'TIME_NOT_RETAINED', oldestRevision: compactedRevision || undefined } as const
+  if (earliestMs === undefined) {
+    return new CompactedError(
+      'the cluster has no times for its history; it records them once all nodes are upgraded to feature level 16',
+      options,
+    )
+  }
+  const earliestTime = new Date(earliestMs)
+  const limit = point === undefined ? 'the first recorded time' : 'the retained history'
+  return new CompactedError(
+    `${new Date(atMs).toISOString()} is before ${limit}; the earliest available time is ${earliestTime.toISOString()}`,
+    { ...options, earliestTime },
+  )
+}
