@@ -88,9 +88,15 @@ export function jsonChange({ type, key, entry, revision }: Change, notation: Not
 }
 
 /** A key as `--json` shows it. */
-export function jsonKey(key: Uint8Array, notation: Notation): object {
+export function jsonKey(key: Uint8Array, notation: Notation): { key: string; encoding: string } {
   const encoding = jsonEncoding(notation, key)
   return { key: encode(key, encoding), encoding }
+}
+
+/** A key and a value that are not stored yet, as `--json` shows them. */
+export function jsonPair(key: Uint8Array, value: Uint8Array): object {
+  const encoding = jsonEncoding('utf8', key, value)
+  return { key: encode(key, encoding), value: encode(value, encoding), encoding }
 }
 
 function jsonEncoding(notation: Notation, ...texts: readonly Uint8Array[]): 'utf8' | 'base64' {

@@ -1,4 +1,3 @@
-import { isUtf8 } from 'node:buffer'
 import { type Command, Option } from 'commander'
 import { BalsaError } from '../../../errors.ts'
 import { TextError } from '../../../text.ts'
@@ -10,23 +9,20 @@ import type { Item } from '../../input/import/item.ts'
 import { FORMATS, readItems, type SourceOptions } from '../../input/import/source.ts'
 import { showProgress } from '../../output/progress.ts'
 import { sourceName } from '../../input/text-input.ts'
-import { display } from '../../input/values.ts'
+import { display, jsonPair } from '../../input/values.ts'
 import { type Call, withClient } from '../../with-client.ts'
 import { parseCount } from '../../input/option-values.ts'
+import { countKeys } from '../../output/key-names.ts'
+import { type ImportProgress, importUndo, type UndoFlags } from './undo-import.ts'
 
 const MAX_BATCH_KEYS = 1000
 const MAX_BATCH_BYTES = 1024 * 1024
 
-interface ImportOptions extends SourceOptions {
-  readonly dryRun?: boolean
-}
+type ImportOptions = SourceOptions & UndoFlags
 
-interface ImportStats {
-  keys: number
+interface ImportStats extends ImportProgress {
   /** Counted only in a dry run. */
   changes: number
-  /** The items in the request that failed. */
-  failed?: readonly Item[]
 }
 
 /** `balsa import FILE`: imports the records or settings in a file, overwriting existing keys. */
@@ -34,21 +30,22 @@ export function addImport(program: Command, invocation: Invocation): void {
   const command = program
     .command('import')
     .description(
-      'import a Balsa, Consul or etcd export, or JSON, YAML, .env or .properties settings; overwrites existing keys',
+      'import a Balsa, Consul or etcd export, an undo file, or JSON, YAML, .env or .properties settings; overwrites existing keys',
     )
     .argument('<file>', 'input file, or - for standard input')
     .addOption(new Option('--format <format>', 'file format; detected if omitted').choices(FORMATS))
     .option('--prefix <prefix>', 'prepend this to every key, such as app/; required for settings')
     .option('--document <number>', 'import only this document of a YAML file, counting from 1', parseCount)
-    .option('--dry-run', 'list the keys that would be created or updated, without writing them')
+    .option('--dry-run', 'list the keys that would change, without writing them')
+    .option(
+      '--skip-conflicts',
+      'with the output of `balsa changes --undo`, skip the keys that changed again later',
+    )
     .action(async (path: string, flags: ImportOptions) => {
       const stats: ImportStats = { keys: 0, changes: 0 }
       try {
         await withClient(command, invocation, async (call) => {
-          await importFile(path, flags, call, stats)
-          const summary = flags.dryRun
-            ? `dry run: ${stats.changes} of ${formatKeyCount(stats.keys)} would change`
-            : `imported ${formatKeyCount(stats.keys)}`
+          const summary = await importFile(path, flags, call, stats)
           await write(invocation.context.stderr, `${summary}\n`)
           return ExitCode.Ok
         })
@@ -58,7 +55,13 @@ export function addImport(program: Command, invocation: Invocation): void {
     })
 }
 
-async function importFile(path: string, flags: ImportOptions, call: Call, stats: ImportStats): Promise<void> {
+/** Returns a summary. */
+async function importFile(
+  path: string,
+  flags: ImportOptions,
+  call: Call,
+  stats: ImportStats,
+): Promise<string> {
   const { context } = call.invocation
   const warn = (message: string): void =>
     void write(context.stderr, `balsa: warning: ${sourceName(path)}: ${message}\n`)
@@ -89,7 +92,20 @@ async function importFile(path: string, flags: ImportOptions, call: Call, stats:
     progress?.update(bytes, stats.keys)
   }
 
-  for await (const batch of batchesOf(readItems(path, flags, context, warn, onDetected))) await send(batch)
+  const undoItems: Item[] = []
+  for await (const batch of batchesOf(readItems(path, flags, context, warn, onDetected))) {
+    if (batch[0]!.undo !== undefined) undoItems.push(...batch)
+    else if (flags.skipConflicts)
+      throw new UsageError('--skip-conflicts applies only to the output of `balsa changes --undo`')
+    else await send(batch)
+  }
+  if (undoItems.length > 0) {
+    progress?.[Symbol.dispose]()
+    return await importUndo(undoItems, flags, call, stats)
+  }
+  return flags.dryRun
+    ? `dry run: ${stats.changes} of ${countKeys(stats.keys)} would change`
+    : `imported ${countKeys(stats.keys)}`
 }
 
 async function* batchesOf(items: AsyncIterable<Item>): AsyncGenerator<readonly Item[]> {
@@ -126,10 +142,7 @@ async function preview(items: readonly Item[], { client, options, invocation }: 
     const entry = entries[index]
     if (entry && value.equals(entry.value) && entry.lease === undefined && ttlMs === undefined) return []
     const action = entry ? 'update' : 'create'
-    if (options.json) {
-      const encoding = isUtf8(key) && isUtf8(value) ? 'utf8' : 'base64'
-      return `${JSON.stringify({ action, key: key.toString(encoding), value: value.toString(encoding), encoding, ttlMs })}\n`
-    }
+    if (options.json) return `${JSON.stringify({ action, ...jsonPair(key, value), ttlMs })}\n`
     const fields = [key, value].map((bytes) => escapeField(display(bytes, 'utf8'), stdout))
     return `${[action, ...fields, ...(ttlMs ? [`expires in ${ttlMs}ms`] : [])].join('\t')}\n`
   })
@@ -142,7 +155,7 @@ function isRefusal(error: unknown): boolean {
 }
 
 function importError(error: unknown, name: string, written: number, failed?: readonly Item[]): ImportError {
-  const progress = `${formatKeyCount(written)} ${written === 1 ? 'was' : 'were'} already written`
+  const progress = `${countKeys(written)} ${written === 1 ? 'was' : 'were'} already written`
   if (error instanceof TextError) return new ImportError(`${name}: `, progress, new UsageError(error.message))
   if (failed === undefined) return new ImportError('', progress, error)
   const lines = failed.map(({ line }) => line)
@@ -157,8 +170,4 @@ function importError(error: unknown, name: string, written: number, failed?: rea
 
 function sizeOf({ key, value }: Item): number {
   return key.length + value.length
-}
-
-function formatKeyCount(count: number): string {
-  return `${count} ${count === 1 ? 'key' : 'keys'}`
 }

@@ -6,6 +6,8 @@ export interface Item {
   readonly value: Buffer
   readonly ttlMs?: number | undefined
   readonly line: number
+  /** Set on all lines of an undo file. `ifRevision` is the modRevision that the key must have; 0 if it must not exist. */
+  readonly undo?: { readonly isDeletion: boolean; readonly ifRevision: number }
 }
 
 /**

@@ -32,7 +32,7 @@ const MAX_WORD_BYTES = 24
 const EXPECTED = 'expected a record such as {"key": "a", "value": "1"}'
 
 /**
- * Streams the records of a Balsa, Consul or etcd export.
+ * Streams the records of a Balsa, Consul or etcd export, or the lines of an undo file.
  * @param explicitFormat undefined to detect the format from the fields
  * @throws TextError
  */
@@ -46,9 +46,24 @@ export async function* recordItems(
   /** The first records of what looks like a Consul export. They wait until their values have confirmed that. */
   const sample: Item[] = []
   let isConfirmed = explicitFormat !== undefined
+  let isUndoFile: boolean | undefined
   for await (const part of partsOf(chunks)) {
     const { line } = part
     const fields = fieldsOf(part)
+    if (isListedChange(fields))
+      throw lineError(
+        line,
+        'this is a list of changes. To revert them, import the output of `balsa changes --undo`',
+      )
+    if (isUndoLine(fields) !== (isUndoFile ??= isUndoLine(fields)))
+      throw lineError(
+        line,
+        'undo lines, which have "put" or "delete" and "ifRevision", cannot be mixed with others',
+      )
+    if (isUndoFile) {
+      yield undoItemOf(fields, line, warn)
+      continue
+    }
     if (isEmptyEnvelope(fields)) {
       warnAboutUnknownFields(fields, ENVELOPE_FIELDS, line, warn)
       if (fields.more === true) warn(line, 'the export is incomplete: it was truncated by --limit')
@@ -101,7 +116,32 @@ export function isEnvelope(head: string): boolean {
 /** Whether the first object of a file is meant as a record, even a malformed one. */
 export function looksLikeRecord(text: string): boolean {
   const fields = tryParse(text)
-  return isEmptyEnvelope(fields) || ('key' in fields && ('value' in fields || formatOf(fields) !== 'balsa'))
+  if (isEmptyEnvelope(fields) || isUndoLine(fields)) return true
+  return 'key' in fields && ('value' in fields || formatOf(fields) !== 'balsa')
+}
+
+/** Importing a line of `balsa changes --json` would repeat the change that its user probably wants to undo. */
+function isListedChange(fields: Fields): boolean {
+  return ['type', 'encoding', 'revision', 'time', 'previous'].every((name) => name in fields)
+}
+
+function isUndoLine(fields: Fields): boolean {
+  return !('key' in fields) && 'ifRevision' in fields && ('put' in fields || 'delete' in fields)
+}
+
+function undoItemOf(fields: Fields, line: number, warn: Warn): Item {
+  const { encoding, ifRevision } = fields
+  const isDeletion = 'delete' in fields
+  const texts = isDeletion ? ['delete'] : ['put', 'value']
+  const unknown = Object.keys(fields).find((name) => ![...texts, 'encoding', 'ifRevision'].includes(name))
+  if (unknown !== undefined)
+    throw lineError(line, `unexpected field ${JSON.stringify(unknown)} in an undo line`)
+  const invalid = texts.find((name) => typeof fields[name] !== 'string')
+  if (invalid !== undefined) throw lineError(line, `"${invalid}" must be a string`)
+  if (typeof ifRevision !== 'number' || !Number.isSafeInteger(ifRevision) || ifRevision < 0)
+    throw lineError(line, '"ifRevision" must be a revision, or 0 for a key that does not exist')
+  const [key, value = ''] = texts.map((name) => fields[name])
+  return { ...itemOf({ key, value, encoding }, 'balsa', line, warn)!, undo: { isDeletion, ifRevision } }
 }
 
 async function* partsOf(chunks: AsyncIterable<string>): AsyncGenerator<JsonPart> {
