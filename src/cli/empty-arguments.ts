@@ -11,6 +11,7 @@ export const MAY_BE_EMPTY: Readonly<Record<string, readonly string[]>> = Object.
   cas: ['values'],
   export: ['prefix'],
   import: ['--prefix'],
+  changes: ['prefix'],
   watch: ['prefix'],
   lock: ['--prefix'],
   'job ls': ['prefix'],

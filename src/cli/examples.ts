@@ -15,6 +15,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   move: ['jobs/ done/'],
   export: ['config/ config.jsonl'],
   import: ['config.jsonl', 'settings.yaml --prefix app/ --dry-run'],
+  changes: ['config/ --since 14:00', 'config/ --from-revision 812 --undo > undo.jsonl'],
   watch: ['jobs/', "config/ --exec 'nginx -s reload'"],
   lock: ['deploy -- ./deploy.sh', 'nightly --wait 0s -- ./report.sh', 'builds --permits 4 -- make', 'ls'],
   once: [

@@ -9,6 +9,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
     move: async () => (await import('./commands/keys/copy.ts')).addMove,
     export: async () => (await import('./commands/keys/export.ts')).addExport,
     import: async () => (await import('./commands/keys/import.ts')).addImport,
+    changes: async () => (await import('./commands/keys/changes.ts')).addChanges,
   }),
   ...group('Coordinate programs:', {
     watch: async () => (await import('./commands/keys/watch.ts')).addWatch,

@@ -25,6 +25,7 @@ export interface Call {
 
 /** These move much data, so they slow down to a rate limit instead of timing out. */
 const BULK_COMMANDS: ReadonlySet<string> = new Set([
+  'changes',
   'copy',
   'delete',
   'du',

@@ -179,6 +179,7 @@ const ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
   'cli/keys/import': ['import --dry-run'],
   'cli/keys/lease': ['lease revoke'],
   'cli/keys/once': ['once --lock --trust-exit-code --grace'],
+  'cli/keys/undo.slow': ['import --skip-conflicts'],
   'cli/keys/wrapped-command.slow': ['lock --grace', 'elect --grace'],
   'cluster/long/damage': ['recover --set-aside --rebuild'],
   'requests/tokens/cluster.slow': ['user revoke-token', 'auth withdraw-key', 'auth refuse-old-tokens'],
@@ -186,7 +187,7 @@ const ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
 }
 
 const READS =
-  /^(get|history|count|watch|top|du|health|clients|members|user|role|check|completion)$|\b(ls|keys|status|show|slow|verify|explain)$|^archive (log|get)$/
+  /^(get|history|changes|count|watch|top|du|health|clients|members|user|role|check|completion)$|\b(ls|keys|status|show|slow|verify|explain)$|^archive (log|get)$/
 /** They run until they are stopped. For the settings of `serve`, see test/packages/entry-points.slow.test.ts. */
 const PROGRAMS = /^(serve|shell|chaos|maelstrom)$/
 

@@ -84,6 +84,7 @@ const CLIENT_CALLS: Readonly<Record<string, readonly Call[]>> = {
   list: [['m/', { delimiter: '/' }]],
   history: [['m/1', CALL]],
   count: withRanges(CALL),
+  changes: RANGES.map((range) => [range, { since: new Date(0) }]),
   watch: withRanges(CALL),
   mirror: withRanges(CALL),
   lease: [[{ ttlMs: 600_000 }]],

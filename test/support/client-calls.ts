@@ -39,6 +39,7 @@ export const CALLS: Record<Exclude<Method, keyof typeof ENDLESS_CALLS>, Call> = 
   timesOf: (client, options) => client.timesOf([2], options),
   revisionAt: (client, options) => client.revisionAt(new Date(), options),
   count: (client, options) => client.count(ALL, options),
+  changes: (client, options) => first(client.changes(ALL, { ...options, fromRevision: 1 })),
   mirror: (client, options) => client.mirror(ALL, { ...options, wait: true }),
   lease: (client, options) => client.lease({ ...options, ttlMs: 10_000 }),
   lock: (client, options) => client.lock('a', options),

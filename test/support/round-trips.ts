@@ -48,6 +48,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
       await watch[Symbol.asyncIterator]().next()
     },
   },
+  changes: { prepare: (client) => client.put('a', ''), call: (client) => CALLS.changes(client, {}) },
   watchLeader: { call: (client) => ENDLESS_CALLS.watchLeader(client, {}) },
   'lead until its task starts': {
     call: (client) => new Promise((resolve, reject) => void client.lead('a', resolve).catch(reject)),

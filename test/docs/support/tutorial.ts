@@ -50,6 +50,10 @@ function stepsOf(page: string): Step[] {
   )
 }
 
+function maskTimes(text: string): string {
+  return text.replaceAll(/\d{4}-\d\d-\d\d [\d:.]{12}[+-]\d\d:\d\d/g, 'TIME')
+}
+
 /** Runs the page's commands in order, each in its own shell. */
 class Reader implements AsyncDisposable {
   readonly dir = temporaryDirectory()
@@ -88,7 +92,7 @@ class Reader implements AsyncDisposable {
         until(JSON.stringify(text), () => stdout.includes(text), { evidence, timeoutMs }),
       async exits(code = 0) {
         assert.equal((await closed)[0], code, evidence())
-        if (output !== undefined) assert.equal(stdout, output, evidence())
+        if (output !== undefined) assert.equal(maskTimes(stdout), maskTimes(output), evidence())
         return stdout
       },
     }
@@ -146,6 +150,9 @@ export async function followTutorial(installation: Installation): Promise<void> 
   await callConsole(survivor, 'controlNode', { id, action: 'start' })
   await consoleShows('the node to catch up', (node) => node.details?.revision === 5)
   await watch.interrupt()
+
+  for (const command of ['put', 'delete', '--since', '--undo', '--dry-run', 'import', 'get'])
+    await reader.run(command)
 
   const holder = reader.start('lock')
   await holder.prints()

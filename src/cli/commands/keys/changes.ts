@@ -1,0 +1,177 @@
+import { type Command, Option } from 'commander'
+import type { Change } from '../../../client/results.ts'
+import { CompactedError } from '../../../errors.ts'
+import { type Invocation, print, write } from '../../context.ts'
+import { ExitCode, UsageError } from '../../failure.ts'
+import { parseRevision } from '../../input/option-values.ts'
+import { formatTime } from '../../input/times.ts'
+import { timeOption } from '../../backup/archive-source.ts'
+import {
+  addNotationOptions,
+  decode,
+  display,
+  jsonChange,
+  jsonEntry,
+  type Notation,
+  type NotationFlags,
+  notationOf,
+} from '../../input/values.ts'
+import { warn } from '../../mistakes.ts'
+import { escapeField } from '../../output/escape.ts'
+import { countKeys, nameKeys } from '../../output/key-names.ts'
+import { formatRevisionTime, jsonRevisionTime } from '../../output/revision-times.ts'
+import { type Call, withClient } from '../../with-client.ts'
+import { UndoPlan } from './undo-plan.ts'
+
+interface ChangesFlags extends NotationFlags {
+  readonly since?: number
+  readonly until?: number
+  readonly fromRevision?: number
+  readonly toRevision?: number
+  readonly undo?: boolean
+}
+
+/** `balsa changes PREFIX`: prints the past changes under a prefix, or their inverse. */
+export function addChanges(program: Command, invocation: Invocation): void {
+  const command = program
+    .command('changes')
+    .description(
+      'show what changed under a prefix; prints a tab-separated time, revision, key, old and new value per line',
+    )
+    .argument('[prefix]', 'key prefix, such as config/ (default: all keys)')
+    .addOption(timeOption('--since <time>', 'show the changes since this time').conflicts('fromRevision'))
+    .addOption(timeOption('--until <time>', 'show only changes until this time').conflicts('toRevision'))
+    .addOption(
+      new Option('--from-revision <revision>', 'start with the changes at this revision').argParser(
+        parseRevision,
+      ),
+    )
+    .addOption(
+      new Option('--to-revision <revision>', 'end with the changes at this revision').argParser(
+        parseRevision,
+      ),
+    )
+    .option(
+      '--undo',
+      'print the lines with which `balsa import` reverts these changes; writes nothing itself',
+    )
+  addNotationOptions(command).action(async (prefixArg: string | undefined, flags: ChangesFlags) => {
+    const { fromRevision, toRevision } = flags
+    const [since, until] = [flags.since, flags.until].map((ms) =>
+      ms === undefined ? undefined : new Date(ms),
+    )
+    if (since === undefined && fromRevision === undefined)
+      throw new UsageError('pass --since, such as --since 1h or --since 14:00, or --from-revision')
+    if (flags.undo && prefixArg === '')
+      throw new UsageError('the prefix is empty. To undo the changes to all keys, omit it')
+    const prefix = decode(prefixArg ?? '', notationOf(flags))
+    await withClient(command, invocation, async (call) => {
+      const { timeoutMs, signal } = call.options
+      const changes = call.client.changes(
+        { prefix },
+        { since, until, fromRevision, toRevision, timeoutMs, signal },
+      )
+      for (const time of [since, until]) if (time !== undefined) await warnIfInexact(time, call)
+      const hasChanges = await (flags.undo ? printUndo : printChanges)(changes, flags, call)
+      if (!hasChanges && !call.options.json)
+        await write(invocation.context.stderr, 'balsa: no matching changes\n')
+      return ExitCode.Ok
+    })
+  })
+}
+
+async function warnIfInexact(time: Date, { client, options, invocation }: Call): Promise<void> {
+  const { timeoutMs, signal } = options
+  try {
+    const { revision, ambiguous, approximate } = await client.revisionAt(time, { timeoutMs, signal })
+    if (!ambiguous && !approximate) return
+    const problem = ambiguous
+      ? 'occurred more than once, because a clock was set back'
+      : 'is in a period without exact times'
+    await warn(
+      invocation.context,
+      `${formatTime(time.getTime())} ${problem}; check the changes around revision ${revision}`,
+    )
+  } catch (error) {
+    // Listing the changes fails too, unless none can be missing.
+    if (!(error instanceof CompactedError)) throw error
+  }
+}
+
+/** Returns false if there are no changes. */
+async function printChanges(
+  changes: AsyncIterable<Change>,
+  flags: ChangesFlags,
+  call: Call,
+): Promise<boolean> {
+  const { stdout } = call.invocation.context
+  const format = call.options.json ? formatJson : formatText
+  let hasChanges = false
+  for await (const change of changes) {
+    hasChanges = true
+    await print(stdout, `${format(change, notationOf(flags))}\n`)
+    if (stdout.destroyed) break
+  }
+  return hasChanges
+}
+
+function formatJson(change: Change, notation: Notation): string {
+  const previous = jsonEntry(change.previous, notation)
+  return JSON.stringify({ ...jsonChange(change, notation), ...jsonRevisionTime(change.time), previous })
+}
+
+function formatText({ time, revision, key, previous, entry }: Change, notation: Notation): string {
+  const fields = [
+    formatRevisionTime(time),
+    `${revision}`,
+    display(key, notation),
+    previous === undefined ? '(none)' : display(previous.value, notation),
+    entry === undefined ? '(deleted)' : display(entry.value, notation),
+  ]
+  // Escape even when piped: a tab in the old value would look like the start of the new one.
+  return fields.map((field) => escapeField(field, { isTTY: true })).join('\t')
+}
+
+/** Prints nothing until it has read all changes, so that an error cannot feed half an undo to a pipe. */
+async function printUndo(changes: AsyncIterable<Change>, flags: ChangesFlags, call: Call): Promise<boolean> {
+  const { context } = call.invocation
+  const plan = new UndoPlan()
+  let first: Change | undefined
+  let last: Change | undefined
+  for await (const change of changes) {
+    first ??= change
+    last = change
+    plan.add(change)
+  }
+  if (first === undefined || last === undefined) return false
+  if (flags.since !== undefined && (first.time?.date.getTime() ?? 0) < flags.since)
+    await warn(
+      context,
+      `the first changes, from revision ${first.revision} on, may be older than --since; --from-revision is exact`,
+    )
+  if (flags.until !== undefined && (last.time?.latest.getTime() ?? Infinity) > flags.until)
+    await warn(
+      context,
+      `the last changes, up to revision ${last.revision}, may be newer than --until; --to-revision is exact`,
+    )
+  const leased = plan.leasedKeys()
+  if (leased.length > 0)
+    await warn(
+      context,
+      `skipping ${countKeys(leased.length)} with a lease (locks or expiring keys): ${nameKeys(leased)}`,
+    )
+  let keys = 0
+  for (const line of plan.lines(notationOf(flags))) {
+    await print(context.stdout, `${line}\n`)
+    if (context.stdout.destroyed) return true
+    keys++
+  }
+  const revisions =
+    first.revision === last.revision
+      ? `revision ${last.revision}`
+      : `revisions ${first.revision} to ${last.revision}`
+  const advice = keys > 0 ? '; apply this output with `balsa import`' : ''
+  if (!call.options.json)
+    await write(context.stderr, `undoing ${revisions} would change ${countKeys(keys)}${advice}\n`)
+  return true
+}
