@@ -3,7 +3,7 @@ import type { Command } from 'commander'
 /** The examples in each command's help, by the command's full name. Each is the text that follows that name. */
 const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   put: ['greeting hello', 'session/42 ada --ttl 30m', 'config - < config.json'],
-  get: ['greeting', 'jobs/ --prefix --limit 10', 'greeting --revision 12'],
+  get: ['greeting', 'jobs/ --prefix --limit 10', 'greeting --revision 12', 'greeting --at 14:00'],
   history: ['greeting --limit 5'],
   ls: ['', 'jobs/'],
   count: ['jobs/'],
@@ -13,7 +13,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   transaction: [`'{"if":[{"key":"a","value":"1"}],"then":[{"delete":"a"}]}'`, '- < transaction.json'],
   copy: ['config/ config-old/'],
   move: ['jobs/ done/'],
-  export: ['config/ config.jsonl'],
+  export: ['config/ config.jsonl', 'config/ before.jsonl --at 1h'],
   import: ['config.jsonl', 'settings.yaml --prefix app/ --dry-run'],
   changes: ['config/ --since 14:00', 'config/ --from-revision 812 --undo > undo.jsonl'],
   watch: ['jobs/', "config/ --exec 'nginx -s reload'"],

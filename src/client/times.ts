@@ -1,6 +1,7 @@
 import { inspect, types } from 'node:util'
 import { type Clock, timeOfDay } from '../clock.ts'
 import { type BalsaError, CompactedError, InvalidArgumentError } from '../errors.ts'
+import { Level } from '../wire/feature-level.ts'
 import type { ReadResult } from '../wire/reads.ts'
 import {
   isApproximate,
@@ -45,6 +46,8 @@ export interface TimedEntry extends KeyEntry {
 export interface TimesSource {
   readonly clock: Clock
   readonly timeoutMs: number
+  /** If true, a request may outlast its timeout, so each one gets its own. */
+  readonly waitsForRateLimit: boolean
   readTimes(
     query: TimesQuery,
     options: TimesOptions | undefined,
@@ -52,6 +55,9 @@ export interface TimesSource {
     reject: (error: BalsaError) => void,
   ): void
 }
+
+/** @internal */
+export const TIMES_LEVEL: number = Level.Times
 
 const OPTIONS = new Set<string>(['timeoutMs', 'signal', 'consistency'] satisfies (keyof TimesOptions)[])
 
@@ -171,7 +177,8 @@ export class TimesCall {
 
   /** The options for the call's next request. */
   get options(): TimesOptions {
-    const elapsedMs = Math.floor(this.#requests.clock.now() - this.#startedAt)
+    const { clock, waitsForRateLimit } = this.#requests
+    const elapsedMs = waitsForRateLimit ? 0 : Math.floor(clock.now() - this.#startedAt)
     return { ...this.#options, timeoutMs: Math.max(1, this.#timeoutMs - elapsedMs) }
   }
 
@@ -211,14 +218,16 @@ function notRetained(atMs: number, { point, earliestMs, compactedRevision }: Tim
   const options = { reason: 'TIME_NOT_RETAINED', oldestRevision: compactedRevision || undefined } as const
   if (earliestMs === undefined) {
     return new CompactedError(
-      'the cluster has no times for its history; it records them once all nodes are upgraded to feature level 16',
+      `the cluster has not recorded any times yet; it starts with the first write at feature level ${TIMES_LEVEL}, ` +
+        'once all nodes are upgraded',
       options,
     )
   }
   const earliestTime = new Date(earliestMs)
   const limit = point === undefined ? 'the first recorded time' : 'the retained history'
   return new CompactedError(
-    `${new Date(atMs).toISOString()} is before ${limit}; the earliest available time is ${earliestTime.toISOString()}`,
+    `${new Date(atMs).toISOString()} is before ${limit}, so only an archive may have it; ` +
+      `the earliest available time is ${earliestTime.toISOString()}`,
     { ...options, earliestTime },
   )
 }

@@ -61,7 +61,7 @@ describe('balsa get', () => {
   it('reads at an older revision, and shows that revision', async () => {
     const world = fakeWorld(reading(entry('a', '1')))
     assert.equal(await world.run('get', 'a', '--revision', '9', '--json'), 0)
-    assert.deepEqual(world.calls, [['read', ['a'], { ...DEFAULTS, revision: 9 }]])
+    assert.deepEqual(world.calls, [['read', ['a'], { ...DEFAULTS, revision: 9, times: true }]])
     assert.equal((JSON.parse(world.stdout.text) as { revision: number }).revision, 9)
     for (const wrong of ['0', '-1', '1.5', 'x', '9007199254740993']) {
       assert.equal(await fakeWorld({}).run('get', 'a', `--revision=${wrong}`), 2, wrong)
@@ -103,12 +103,21 @@ describe('balsa get', () => {
   it('prints JSON in the documented format', async () => {
     const world = fakeWorld(reading(entry('é', 'ü', 4), undefined, entry('b', new Uint8Array([0xff]), 5)))
     assert.equal(await world.run('get', 'é', 'x', 'b', '--json'), 1)
+    const times = { created: null, createdApproximate: false, modified: null, modifiedApproximate: false }
     assert.deepEqual(JSON.parse(world.stdout.text), {
       revision: 9,
       entries: [
-        { key: 'é', value: 'ü', encoding: 'utf8', createRevision: 4, modRevision: 4, version: 1 },
+        { key: 'é', value: 'ü', encoding: 'utf8', createRevision: 4, modRevision: 4, version: 1, ...times },
         null,
-        { key: 'Yg==', value: '/w==', encoding: 'base64', createRevision: 5, modRevision: 5, version: 1 },
+        {
+          key: 'Yg==',
+          value: '/w==',
+          encoding: 'base64',
+          createRevision: 5,
+          modRevision: 5,
+          version: 1,
+          ...times,
+        },
       ],
     })
   })
@@ -293,7 +302,7 @@ describe('global options', () => {
       assert.deepEqual(world.connections, [
         { endpoints: ['a:1', 'b:2'], timeoutMs: 250, tls: undefined, login: undefined, name: 'balsa get' },
       ])
-      assert.deepEqual(world.calls[0]![2], { timeoutMs: 250, consistency: 'stale' })
+      assert.deepEqual(world.calls[0]![2], { timeoutMs: 250, consistency: 'stale', times: true })
       assert.equal((JSON.parse(world.stdout.text) as { revision: number }).revision, 9)
     })
   }

@@ -75,7 +75,7 @@ const CLIENT_CALLS: Readonly<Record<string, readonly Call[]>> = {
   increment: [['m/4', 1, CALL]],
   touch: [['m/1', CALL]],
   compact: [[1, CALL]],
-  get: [['m/1', CALL]],
+  get: [['m/1', { ...CALL, times: true, at: undefined }]],
   getMany: [[['m/1'], CALL]],
   read: [[['m/1'], CALL]],
   scan: withRanges(SCAN),
@@ -83,6 +83,8 @@ const CLIENT_CALLS: Readonly<Record<string, readonly Call[]>> = {
   keyTexts: withRanges(SCAN),
   list: [['m/', { delimiter: '/' }]],
   history: [['m/1', CALL]],
+  timesOf: [[[2], CALL]],
+  revisionAt: [[new Date(0), CALL]],
   count: withRanges(CALL),
   changes: RANGES.map((range) => [range, { since: new Date(0) }]),
   watch: withRanges(CALL),
@@ -128,8 +130,9 @@ const KEYV_CALLS: Readonly<Record<string, readonly Call[]>> = {
   on: [],
 }
 
-/** These are refused even when correct, because the node has no access control and no member `m`. */
+/** These are refused even when correct, because the node has no access control, no member `m` and no such time. */
 const REFUSED: readonly string[] = [
+  'revisionAt',
   'issueToken',
   'revokeToken',
   'withdrawTokenKey',

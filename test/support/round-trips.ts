@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs'
 import type { BalsaClient } from '../../src/index.ts'
 import { CALLS, ENDLESS_CALLS } from './client-calls.ts'
+import { depsOf } from '../../src/client/client.ts'
+import { timeOfDay } from '../../src/clock.ts'
 
 type Step = (client: BalsaClient) => Promise<unknown>
 
@@ -22,6 +24,7 @@ export const DOCUMENTED = new Map(
 )
 
 const nothing = (): void => {}
+const now = (client: BalsaClient): Date => new Date(timeOfDay(depsOf(client).runtime.clock))
 const runJob: Step = (client) => client.runOnce('a', nothing)
 const takePermit: Step = (client) => client.lock('a', { permits: 2, ttlMs: 600_000 })
 const touch = (ttlMs: number): Scenario => ({
@@ -39,6 +42,12 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   ),
   changeAccessControl: { call: (client) => client.changeAccessControl({ action: 'addRole', role: 'a' }) },
   changeRights: { call: (client) => client.changeRights({ action: 'addRole', role: 'b' }) },
+  revisionAt: { call: (client) => client.revisionAt(now(client)) },
+  'get at a time': { call: (client) => client.get('a', { at: now(client) }) },
+  'get with times': {
+    prepare: (client) => client.put('a', ''),
+    call: (client) => client.get('a', { times: true }),
+  },
   touch: touch(60_000),
   'touch with a TTL of five minutes or more': touch(300_000),
   'watch until a past event': {

@@ -1,5 +1,5 @@
 import { statSync } from 'node:fs'
-import { type Command, Option } from 'commander'
+import type { Command } from 'commander'
 import type { OnRead } from '../../backup/archive/reader/rebuild.ts'
 import type { RestorePoint, Timeline } from '../../backup/archive/reader/timeline.ts'
 import { InvalidArgumentError } from '../../errors.ts'
@@ -8,7 +8,7 @@ import { UsageError } from '../failure.ts'
 import { parseRevision } from '../input/option-values.ts'
 import type { Progress } from '../output/progress.ts'
 import { quote } from '../input/shell-words.ts'
-import { formatTime, parseTime } from '../input/times.ts'
+import { formatTime, timeOption } from '../input/times.ts'
 
 /** The options that select a restore point in an archive. */
 export interface RestorePointFlags {
@@ -27,14 +27,6 @@ export function addRestorePointOptions(command: Command): Command {
       'ignore base backups after this revision, to work around a damaged one',
       parseRevision,
     )
-}
-
-/** An option that takes a time. Its value is in milliseconds since the epoch. */
-export function timeOption(flags: string, description: string): Option {
-  return new Option(
-    flags,
-    `${description}, such as 5m (ago), 10:31, '2026-12-24 10:31' or 2026-12-24T10:31Z`,
-  ).argParser((text) => parseTime(text))
 }
 
 /** Distinguishes an archive, which is a URL or a directory, from a backup file. */

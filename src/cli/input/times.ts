@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import { durationMs, TIME_UNITS as UNITS } from '../../config/duration.ts'
 
 const DAY = /(?<day>\d{4}-\d\d-\d\d|today|yesterday)/
@@ -51,6 +51,14 @@ export function parseTime(text: string, nowMs = Date.now()): number {
   const isYesterday = day === undefined ? today + clockMs > wallNow : day === 'yesterday'
   const midnight = day?.includes('-') ? parseDay(day) : today - (isYesterday ? UNITS.d : 0)
   return instantOf(midnight + clockMs, offsetAt)
+}
+
+/** An option that takes a time. Its value is in milliseconds since the epoch. */
+export function timeOption(flags: string, description: string): Option {
+  return new Option(
+    flags,
+    `${description}, such as 5m (ago), 10:31, '2026-12-24 10:31' or 2026-12-24T10:31Z`,
+  ).argParser((text) => parseTime(text))
 }
 
 function parseDay(day: string): number {

@@ -1,6 +1,7 @@
 import type { RevisionTime } from '../../client/times.ts'
 import { TIME_UNITS } from '../../config/duration.ts'
 import { formatTime } from '../input/times.ts'
+import type { Change } from '../../client/results.ts'
 
 /**
  * Formats the time of a revision so that `--at` accepts it and includes that revision. An approximate time is therefore
@@ -28,4 +29,13 @@ export function jsonRevisionTime(time: RevisionTime | undefined, name?: string):
     [name ? `${name}Approximate` : 'approximate']: time?.approximate ?? false,
     ...(time?.approximate && { [name ? `${name}Latest` : 'latest']: time.latest.toISOString() }),
   }
+}
+
+/** Scripts parse the lines of `history` and `watch`, so a pipe gets the time only on request. */
+export const LONG_HELP =
+  'print the time after the revision; this is the default on a terminal, but not in a pipe or file'
+
+/** The first fields of a line of `history` or `watch`. */
+export function formatRevision({ revision, time }: Change, hasTime: boolean): string {
+  return hasTime ? `${revision}\t${formatRevisionTime(time)}` : `${revision}`
 }

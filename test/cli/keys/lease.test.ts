@@ -38,7 +38,7 @@ describe('leases on the command line', () => {
       assert.ok(held!.leftMs! > 0 && held!.leftMs! <= HOUR_MS)
       assert.match(
         (await run('get', '--long', ...keys)).text,
-        /^a\/held\t2\trevision \d+, version 1, lease \d+, \w+ of 1h left\na\/plain\t3\trevision \d+, version 1\n$/,
+        /^a\/held\t2\trevision \d+, version 1, lease \d+, \w+ of 1h left, created .*\na\/plain\t3\trevision \d+, version 1, created .*\n$/,
       )
     }
   })
@@ -89,7 +89,7 @@ describe('leases on the command line', () => {
     assert.equal(await cluster.client.get('gone'), undefined)
     assert.match(
       (await run('get', 'gone', '--long', '--revision', `${revision}`)).text,
-      /lease \d+, expired\n$/,
+      /lease \d+, expired, created /,
     )
     for (const verb of ['show', 'revoke']) assert.equal((await run('lease', verb, lease.id)).exitCode, 1)
   })

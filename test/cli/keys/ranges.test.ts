@@ -93,9 +93,9 @@ describe('ranges on the command line', () => {
     assert.match(unset.errors, /--all/)
 
     assert.equal((await balsa('history', 'lock', ...to)).text, '4\t(deleted)\n3\tme\n')
-    assert.equal(
+    assert.match(
       (await balsa('history', 'lock', '--limit', '1', '--json', ...to)).text,
-      '{"type":"delete","key":"lock","encoding":"utf8","revision":4}\n',
+      /^{"type":"delete","key":"lock","encoding":"utf8","revision":4,"time":.*}\n$/,
     )
     assert.equal((await balsa('history', 'nothing', ...to)).exitCode, 1)
 

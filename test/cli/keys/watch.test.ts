@@ -37,10 +37,16 @@ describe('balsa watch', () => {
     assert.deepEqual(words.calls.at(-1), ['watch', { prefix: 'jobs/' }, { fromRevision: 5 }])
     const json = world()
     assert.equal(await json.run('watch', '--json', '--from-revision', '2'), 0)
-    assert.deepEqual(json.calls.at(-1), ['watch', { prefix: '' }, { fromRevision: 2 }])
+    assert.deepEqual(json.calls.at(-1), ['watch', { prefix: '' }, { fromRevision: 2, times: true }])
     const [first, second] = json.stdout.text.split('\n')
-    assert.equal(first, '{"type":"put","key":"a","value":"one","encoding":"utf8","revision":5}')
-    assert.equal(second, '{"type":"delete","key":"a","encoding":"utf8","revision":6}')
+    assert.equal(
+      first,
+      '{"type":"put","key":"a","value":"one","encoding":"utf8","revision":5,"time":null,"approximate":false}',
+    )
+    assert.equal(
+      second,
+      '{"type":"delete","key":"a","encoding":"utf8","revision":6,"time":null,"approximate":false}',
+    )
   })
 
   it('runs a command for each change, and exits with its code if it fails', async () => {

@@ -53,6 +53,8 @@ describe('--max-feature-level', () => {
     await using n1 = await start('n1')
     await using n2 = await start('n2')
     await using source = await startLiveNode()
+    // An empty store has no changes whose times could be missing.
+    await balsa('put', 'a', '1', '--endpoints', n1.clientAddress, '--timeout', '1h')
     const recipient = await identityToRecipient(await generateIdentity())
     // A level without commands changes only how the cluster works by itself, or which limits apply.
     const commands: Record<keyof typeof Level, readonly string[][]> = {
@@ -76,7 +78,11 @@ describe('--max-feature-level', () => {
       Issuers: [['issuer', 'rm', 'sso']],
       IdleSessions: [],
       WriteChecksums: [],
-      Times: [],
+      Times: [
+        ['changes', '--since', '1s'],
+        ['get', 'a', '--at', '1s'],
+        ['export', '', '-', '--at', '1s'],
+      ],
       SignedTokens: [['auth', 'refuse-old-tokens']],
       Bounds: [
         ['incr', 'seats', '--max', '5'],

@@ -11,7 +11,6 @@ import {
   describeRestorePoint,
   openTimeline,
   progressReporter,
-  timeOption,
 } from '../../backup/archive-source.ts'
 import { type CliContext, type Invocation, print, write } from '../../context.ts'
 import { escapeField } from '../../output/escape.ts'
@@ -20,7 +19,7 @@ import { globalOptions } from '../../global-options.ts'
 import { type IdentityFlag, identityOption, readIdentities } from '../../backup/key-files.ts'
 import { showProgress } from '../../output/progress.ts'
 import { interruptible } from '../../signals.ts'
-import { formatTime } from '../../input/times.ts'
+import { formatTime, timeOption } from '../../input/times.ts'
 import { display, jsonEntry, jsonKey } from '../../input/values.ts'
 import { type Call, withClient } from '../../with-client.ts'
 

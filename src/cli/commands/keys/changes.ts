@@ -4,8 +4,7 @@ import { CompactedError } from '../../../errors.ts'
 import { type Invocation, print, write } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { parseRevision } from '../../input/option-values.ts'
-import { formatTime } from '../../input/times.ts'
-import { timeOption } from '../../backup/archive-source.ts'
+import { formatTime, timeOption } from '../../input/times.ts'
 import {
   addNotationOptions,
   decode,
@@ -22,6 +21,7 @@ import { countKeys, nameKeys } from '../../output/key-names.ts'
 import { formatRevisionTime, jsonRevisionTime } from '../../output/revision-times.ts'
 import { type Call, withClient } from '../../with-client.ts'
 import { UndoPlan } from './undo-plan.ts'
+import { rethrowWithHeldLevel } from './as-of.ts'
 
 interface ChangesFlags extends NotationFlags {
   readonly since?: number
@@ -72,7 +72,9 @@ export function addChanges(program: Command, invocation: Invocation): void {
         { since, until, fromRevision, toRevision, timeoutMs, signal },
       )
       for (const time of [since, until]) if (time !== undefined) await warnIfInexact(time, call)
-      const hasChanges = await (flags.undo ? printUndo : printChanges)(changes, flags, call)
+      const hasChanges = await (flags.undo ? printUndo : printChanges)(changes, flags, call).catch(
+        (error: unknown) => rethrowWithHeldLevel(error, call),
+      )
       if (!hasChanges && !call.options.json)
         await write(invocation.context.stderr, 'balsa: no matching changes\n')
       return ExitCode.Ok

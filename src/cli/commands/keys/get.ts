@@ -3,7 +3,7 @@ import type { LeaseInfo } from '../../../client/lease-admin.ts'
 import type { Entry } from '../../../client/results.ts'
 import { BalsaError } from '../../../errors.ts'
 import { type Invocation, print } from '../../context.ts'
-import { parseCount, parseRevision } from '../../input/option-values.ts'
+import { parseCount } from '../../input/option-values.ts'
 import { PrefixOption, TextArgument } from '../../command-line.ts'
 import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
@@ -20,6 +20,14 @@ import {
   formatTimeLeft,
 } from '../../input/values.ts'
 import { type Call, printExitReason, suggestPrefix, withClient } from '../../with-client.ts'
+import type { ReadOptions } from '../../../client/arguments.ts'
+import {
+  formatRevision,
+  formatRevisionTime,
+  jsonRevisionTime,
+  LONG_HELP,
+} from '../../output/revision-times.ts'
+import { addAsOfOptions, asOf, type AsOfFlags, warnOfSharedTime } from './as-of.ts'
 
 const TAB = Buffer.from('\t')
 const NEWLINE = Buffer.from('\n')
@@ -28,10 +36,9 @@ const NEWLINE = Buffer.from('\n')
 const BATCH_ENTRIES = 1000
 const BATCH_BYTES = 1024 * 1024
 
-interface GetOptions extends NotationFlags {
+interface GetOptions extends NotationFlags, AsOfFlags {
   readonly long?: boolean
   readonly raw?: boolean
-  readonly revision?: number
   readonly prefix?: string
   readonly limit?: number
 }
@@ -59,12 +66,10 @@ export function addGet(program: Command, invocation: Invocation): void {
     .addOption(
       new Option(
         '--long',
-        'also print the key, revision, version, and any lease with its remaining time',
+        'also print the key, revision, version, any lease with its remaining time, and when the key was created and changed',
       ).conflicts('raw'),
     )
-    .addOption(
-      new Option('--revision <revision>', 'read the keys as of this revision').argParser(parseRevision),
-    )
+  addAsOfOptions(command)
   addNotationOptions(command).action(async (keys: string[], flags: GetOptions) => {
     const notation = notationOf(flags)
     if ((flags.prefix === undefined) === (keys.length === 0))
@@ -73,10 +78,9 @@ export function addGet(program: Command, invocation: Invocation): void {
     const requestedKeys = keys.map((key) => decode(key, notation))
     await withClient(command, invocation, async (call) => {
       const { client, options } = call
-      const { revision, entries } = await client.read(requestedKeys, {
-        ...callOptions(options),
-        ...(flags.revision !== undefined && { revision: flags.revision }),
-      })
+      const { revision, entries } = await client.read(requestedKeys, await readOptions(flags, call))
+      if (flags.at !== undefined && keys.length === 1)
+        await warnOfSharedTime(requestedKeys[0]!, flags.at, revision, call)
       const { stdout } = invocation.context
       if (options.json) {
         const formatted = await asJson(entries, notation, call)
@@ -92,6 +96,11 @@ export function addGet(program: Command, invocation: Invocation): void {
   })
 }
 
+async function readOptions(flags: GetOptions, call: Call): Promise<ReadOptions> {
+  const times = flags.long === true || call.options.json
+  return { ...callOptions(call.options), ...(await asOf(flags, call)), ...(times && { times }) }
+}
+
 /** Prints entries as they arrive, so that the range does not have to fit in memory. */
 async function printRange(
   prefix: string,
@@ -103,10 +112,10 @@ async function printRange(
   await withClient(command, invocation, async (call) => {
     const { client, options } = call
     const { stdout } = invocation.context
-    const { revision, limit } = flags
+    const { limit } = flags
     const found = client.scan(
       { prefix: decode(prefix, notation) },
-      { ...callOptions(options), ...(revision && { revision }), ...(limit && { limit }) },
+      { ...(await readOptions(flags, call)), ...(limit && { limit }) },
     )
     let count = 0
     for await (const entries of inBatches(found)) {
@@ -164,8 +173,13 @@ async function leasesOf(entries: Entries, { client, options }: Call): Promise<Le
 async function asJson(entries: Entries, notation: Notation, call: Call): Promise<(object | null)[]> {
   const leases = await leasesOf(entries, call)
   return entries.map((entry) => {
-    const formatted = jsonEntry(entry, notation)
-    if (entry?.lease === undefined) return formatted
+    if (entry === undefined) return null
+    const formatted = {
+      ...jsonEntry(entry, notation),
+      ...jsonRevisionTime(entry.created, 'created'),
+      ...jsonRevisionTime(entry.modified, 'modified'),
+    }
+    if (entry.lease === undefined) return formatted
     const { ttlMs, leftMs } = leases?.get(entry.lease) ?? { ttlMs: null, leftMs: leases ? 0 : null }
     return { ...formatted, lease: entry.lease, ttlMs, leftMs }
   })
@@ -187,7 +201,7 @@ async function asLines(entries: Entries, flags: GetOptions, call: Call, isList: 
       if (!entry) return []
       if (flags.raw) return [formatted(entry.value)]
       const key = hasKeys ? [formatted(entry.key), TAB] : []
-      const details = flags.long ? [TAB, Buffer.from(detailsOf(entry, leases))] : []
+      const details = flags.long ? [TAB, Buffer.from(`${detailsOf(entry, leases)}, ${timesOf(entry)}`)] : []
       return [...key, formatted(entry.value), ...details, NEWLINE]
     }),
   )
@@ -200,6 +214,10 @@ function detailsOf({ modRevision, version, lease }: Entry, leases: Leases): stri
   return `${details}, lease ${lease}, ${found ? formatTimeLeft(found) : leases ? 'expired' : 'time left unknown'}`
 }
 
+function timesOf({ created, modified }: Entry): string {
+  return `created ${formatRevisionTime(created)}, changed ${formatRevisionTime(modified)}`
+}
+
 /** `balsa history K`: prints one line per change of a key, newest first. Exits with 1 if there are none. */
 export function addHistory(program: Command, invocation: Invocation): void {
   const command = program
@@ -209,18 +227,26 @@ export function addHistory(program: Command, invocation: Invocation): void {
     )
     .argument('<key>')
     .addOption(new Option('--limit <n>', 'maximum number of changes').argParser(parseCount))
+    .option('--long', LONG_HELP)
   addNotationOptions(command).action(async (keyArg: string, flags: GetOptions) => {
     const notation = notationOf(flags)
     const key = decode(keyArg, notation)
     await withClient(command, invocation, async (call) => {
       const { stdout } = invocation.context
       let count = 0
-      const options = { ...callOptions(call.options), ...(flags.limit && { limit: flags.limit }) }
+      const times = flags.long === true || stdout.isTTY === true || call.options.json
+      const options = {
+        ...callOptions(call.options),
+        ...(times && { times }),
+        ...(flags.limit && { limit: flags.limit }),
+      }
       for await (const change of call.client.history(key, options)) {
         count++
-        const { revision, entry } = change
-        const text = `${revision}\t${entry === undefined ? '(deleted)' : escapeField(display(entry.value, notation), stdout)}`
-        const line = call.options.json ? JSON.stringify(jsonChange(change, notation)) : text
+        const { entry, time } = change
+        const text = `${formatRevision(change, times)}\t${entry === undefined ? '(deleted)' : escapeField(display(entry.value, notation), stdout)}`
+        const line = call.options.json
+          ? JSON.stringify({ ...jsonChange(change, notation), ...jsonRevisionTime(time) })
+          : text
         await print(stdout, `${line}\n`)
       }
       if (count === 0) await printExitReason(call, `no history for key ${display(key, notation)}`)

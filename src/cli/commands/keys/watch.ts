@@ -19,11 +19,13 @@ import {
 import { graceOption, Job, type JobResult } from '../../job.ts'
 import { BalsaError } from '../../../errors.ts'
 import { accessAdvice } from '../../output/access-advice.ts'
+import { formatRevision, jsonRevisionTime, LONG_HELP } from '../../output/revision-times.ts'
 
 const NO_BYTES = new Uint8Array(0)
 
 interface WatchCommandOptions extends NotationFlags {
   readonly fromRevision?: number
+  readonly long?: boolean
   readonly exec?: string
   readonly grace: number
 }
@@ -41,10 +43,11 @@ export function addWatch(program: Command, invocation: Invocation): void {
         parseRevision,
       ),
     )
+    .addOption(new Option('--long', LONG_HELP).conflicts('exec'))
     .option(
       '--exec <command>',
       'run this shell command for each change, one at a time, with $BALSA_TYPE (put or delete), ' +
-        '$BALSA_KEY and $BALSA_REVISION set and the value on standard input',
+        '$BALSA_KEY, $BALSA_REVISION and $BALSA_TIME (empty if unknown) set and the value on standard input',
     )
     .addOption(graceOption())
   addNotationOptions(command).action(async (prefixArg: string, flags: WatchCommandOptions) => {
@@ -57,12 +60,16 @@ export function addWatch(program: Command, invocation: Invocation): void {
       // This read fails fast if the cluster is unreachable, whereas the watch would wait for it. Anyone who can watch
       // the prefix can also read this key.
       const { revision } = await client.read([prefix.length > 0 ? prefix : '-'], callOptions(options))
-      const watch = client.watch({ prefix }, { fromRevision: flags.fromRevision ?? revision + 1 })
+      const times = flags.long === true || stdout.isTTY === true || options.json || flags.exec !== undefined
+      const watch = client.watch(
+        { prefix },
+        { fromRevision: flags.fromRevision ?? revision + 1, ...(times && { times }) },
+      )
       if (flags.exec !== undefined) return runForEach(watch, flags.exec, flags, invocation.context)
       for await (const change of watch) {
         const line = options.json
-          ? JSON.stringify(jsonChange(change, notation))
-          : formatChange(change, notation, stdout)
+          ? JSON.stringify({ ...jsonChange(change, notation), ...jsonRevisionTime(change.time) })
+          : `${formatRevision(change, times)}\t${formatChange(change, notation, stdout)}`
         await print(stdout, `${line}\n`)
         // For example, `balsa watch | head -1`.
         if (stdout.destroyed) break
@@ -72,13 +79,9 @@ export function addWatch(program: Command, invocation: Invocation): void {
   })
 }
 
-function formatChange(
-  { revision, key, entry }: Change,
-  notation: Notation,
-  destination: Destination,
-): string {
+function formatChange({ key, entry }: Change, notation: Notation, destination: Destination): string {
   const value = entry === undefined ? '(deleted)' : display(entry.value, notation)
-  return `${revision}\t${escapeField(display(key, notation), destination)}\t${escapeField(value, destination)}`
+  return `${escapeField(display(key, notation), destination)}\t${escapeField(value, destination)}`
 }
 
 /** Runs the `--exec` command until it fails or is interrupted. Resolves to the exit code. */
@@ -116,10 +119,15 @@ async function run(
   context: CliContext,
 ): Promise<JobResult> {
   const notation = notationOf(flags)
-  const { type, key, revision, entry } = change
+  const { type, key, revision, entry, time } = change
   // Environment variables cannot contain a null byte.
   const name = display(key, key.includes(0) ? 'hex' : notation)
-  const env = { BALSA_TYPE: type, BALSA_KEY: name, BALSA_REVISION: `${revision}` }
+  const env = {
+    BALSA_TYPE: type,
+    BALSA_KEY: name,
+    BALSA_REVISION: `${revision}`,
+    BALSA_TIME: time?.date.toISOString() ?? '',
+  }
   try {
     const input = entry?.value ?? NO_BYTES
     return await new Job(['sh', '-c', command], { context, env, input, graceMs: flags.grace }).exited

@@ -1,0 +1,154 @@
+import assert from 'node:assert/strict'
+import { readdirSync } from 'node:fs'
+import { join } from 'node:path'
+import { after, before, describe, it, mock } from 'node:test'
+import { parseTime } from '../../../src/cli/input/times.ts'
+import { formatRevisionTime, jsonRevisionTime } from '../../../src/cli/output/revision-times.ts'
+import { BalsaClient } from '../../../src/index.ts'
+import { allFeatures, LiveCluster, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { balsa, balsaIn, realWorld } from '../support/balsa.ts'
+import { entry, fakeWorld } from '../support/fake-context.ts'
+import { until } from '../../support/until.ts'
+
+const START = Date.now()
+/** The time of each revision: one per minute. */
+const timeOf = (revision: number): string => new Date(START + revision * 60_000).toISOString()
+
+describe('the times of changes on the command line', () => {
+  let node: LiveNode
+  const run = (...args: string[]) => balsa(...args, '--endpoints', node.clientAddress)
+
+  before(async () => {
+    let nowMs = START
+    mock.method(Date, 'now', () => nowMs)
+    await allFeatures([(node = await startLiveNode())])
+    await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 60_000 })
+    for (const revision of [2, 3, 4]) {
+      nowMs = Date.parse(timeOf(revision))
+      await client.put('a', `v${revision}`)
+    }
+    nowMs = Date.parse(timeOf(5))
+    await client.put('b', 'first')
+    await client.put('b', 'second')
+  })
+  after(() => node.stop().finally(() => mock.restoreAll()))
+
+  it('are shown on a terminal and with --long, but never added to piped lines', async () => {
+    for (const [args, fields] of [
+      [['history', 'a', '--limit', '1'], 'v4'],
+      [['watch', 'a', '--from-revision', '4'], 'a\tv4'],
+    ] as const) {
+      const firstLine = async (isTTY: boolean, ...flags: string[]): Promise<string> => {
+        const world = realWorld()
+        world.stdout.isTTY = isTTY
+        world.stdout.once('text', () => world.stdout.destroy())
+        return (await balsaIn(world, ...args, ...flags, '--endpoints', node.clientAddress)).text
+      }
+      assert.equal(await firstLine(false), `4\t${fields}\n`)
+      const long = await firstLine(false, '--long')
+      assert.equal(parseTime(long.split('\t')[1]!), Date.parse(timeOf(4)))
+      assert.equal(await firstLine(true), long)
+      assert.ok((await firstLine(false, '--json')).endsWith(`"time":"${timeOf(4)}","approximate":false}\n`))
+    }
+    const command = `test "$BALSA_TIME" = ${timeOf(3)} && exit 9`
+    assert.equal((await run('watch', '--from-revision', '3', '--exec', command)).exitCode, 9)
+  })
+
+  it('are shown by get, and select the same state when pasted', async () => {
+    for (const keys of [['a'], ['--prefix', 'a']]) {
+      const [, created, changed] = /created (.*), changed (.*)/.exec(
+        (await run('get', ...keys, '--long')).text,
+      )!
+      for (const [time, value] of [
+        [created!, 'v2'],
+        [changed!, 'v4'],
+        ['90s', 'v3'],
+      ] as const) {
+        const { text, errors } = await run('get', ...keys, '--raw', '--at', time)
+        assert.deepEqual([text, errors], [value, ''])
+      }
+      const json = new RegExp(`"created":"${timeOf(2)}".*"modified":"${timeOf(4)}"`)
+      assert.match((await run('get', ...keys, '--json')).text, json)
+    }
+  })
+
+  it('select the state to export', async () => {
+    const line = '{"key":"a","value":"v3","encoding":"utf8","createRevision":2,"modRevision":3,"version":2}\n'
+    assert.equal((await run('export', '', '-', '--at', timeOf(3))).text, line)
+    assert.equal((await run('export', '', '-', '--revision', '3')).text, line)
+  })
+
+  it('come with a warning if two changes of the key share one', async () => {
+    const { text, errors } = await run('get', 'b', '--at', timeOf(5))
+    assert.equal(text, 'second\n')
+    assert.match(errors, /more than once.*--revision 5/)
+  })
+
+  it('are refused outside the history, with one that works and without leaving a file', async () => {
+    await run('compact', '3')
+    const dir = temporaryDirectory()
+    for (const command of [
+      ['get', 'a'],
+      ['get', '--prefix', ''],
+      ['export', '', join(dir, 'out')],
+    ]) {
+      for (const time of ['1960-01-01', timeOf(2)]) {
+        const { exitCode, errors } = await run(...command, '--at', time)
+        assert.equal(exitCode, 3)
+        const [, earliest] = /earliest available time is (\S+)\n.*balsa archive get/.exec(errors)!
+        assert.equal((await run('get', 'a', '--at', earliest!)).text, 'v3\n')
+      }
+      assert.match((await run(...command, '--at', timeOf(9), '--json')).errors, /FUTURE_REVISION/)
+      assert.equal((await run(...command, '--at', '1s', '--revision', '4')).exitCode, 2)
+      assert.equal((await run(...command, '--revision', '2')).exitCode, 3)
+    }
+    assert.deepEqual(readdirSync(dir), [])
+  })
+})
+
+describe('a time', () => {
+  it('is unknown while the feature level is held', async () => {
+    await using node = await startLiveNode({ maxFeatureLevel: '15' })
+    const run = async (...args: string[]) => (await balsa(...args, '--endpoints', node.clientAddress)).text
+    await run('put', 'a', '1')
+    assert.equal(await run('history', 'a', '--long'), '2\tunknown\t1\n')
+    assert.match(await run('get', 'a', '--json'), /"created":null.*"modified":null/)
+  })
+
+  it('needs no majority in a stale read', async () => {
+    await using cluster = await LiveCluster.start(temporaryDirectory(), 2, 'times')
+    await allFeatures(cluster.nodes)
+    await cluster.client.put('a', '1')
+    const flags = ['--endpoints', cluster.addresses[0]!, '--consistency', 'stale', '--timeout', '1m']
+    await until('the write', async () => (await balsa('get', 'a', ...flags)).exitCode === 0)
+    await cluster.nodes[1]!.stop()
+    assert.match((await balsa('get', 'a', '--long', '--at', '0s', ...flags)).text, /changed \d{4}-/)
+  })
+
+  it('is marked and rounded if it is approximate, and still includes its revision when pasted', () => {
+    for (const widthMs of [2001, 60_000, 120_000, 10_000_000, 1_000_000_000]) {
+      const time = { date: new Date(START), latest: new Date(START + widthMs), approximate: true }
+      const text = formatRevisionTime(time)
+      assert.match(text, /^~[^.]+ \(up to \d+[smhd] earlier\)$/)
+      const roundingMs = parseTime(text) - time.latest.getTime()
+      assert.ok(roundingMs > 0 && roundingMs <= widthMs / 2, text)
+      assert.deepEqual(jsonRevisionTime(time), {
+        time: timeOf(0),
+        approximate: true,
+        latest: time.latest.toJSON(),
+      })
+    }
+  })
+
+  it('comes with warnings if it does not determine the revision', async () => {
+    const world = fakeWorld({
+      methods: {
+        revisionAt: async () => ({ revision: 7, approximate: true, ambiguous: true }),
+        read: async () => ({ revision: 7, entries: [entry('a', '1'), entry('b', '2')] }),
+      },
+    })
+    assert.equal(await world.run('get', 'a', 'b', '--at', '5m'), 0)
+    assert.match(world.stderr.text, /set back; reading revision 7\n.*approximate; reading revision 7/)
+  })
+})
