@@ -7,7 +7,7 @@ import { KvStateMachine } from '../kv/state-machine.ts'
 import { EntryKind } from '../raft/types.ts'
 import { sealEntries } from '../wire/entry.ts'
 import { type ArchiveOrStandbyChange, archiveOrStandbyChange } from '../wire/archive-and-standby.ts'
-import { hasChanges, hasEvent, type RevisionRecord } from '../wire/revision-record.ts'
+import { hasChanges, hasEvent, type RevisionRecord, spansIn } from '../wire/revision-record.ts'
 import { checkpoint } from '../storage/recovery/copy.ts'
 import type { StateStore } from '../storage/state/state-store.ts'
 
@@ -104,9 +104,9 @@ function replay(machine: KvStateMachine, records: readonly RevisionRecord[]): vo
   const completed = records.map((record) => {
     const leases = [...record.leases, ...missingLeases(record.changes, record.leases, knownLeases)]
     for (const { id } of leases) seenLeases.add(id)
-    return { ...record, leases }
+    return { ...record, leases, span: undefined }
   })
-  apply(machine, { type: 'replay', records: completed })
+  apply(machine, { type: 'replay', records: completed, spans: spansIn(records) })
 }
 
 function apply(machine: KvStateMachine, change: ArchiveOrStandbyChange): void {

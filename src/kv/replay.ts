@@ -23,6 +23,7 @@ import {
   revisionAfter,
   sourcesOf,
 } from './succession.ts'
+import { isValidSpan } from '../wire/times.ts'
 
 /** The TTL for a lease that ended before its TTL could be looked up. Too long does less harm than too short. */
 export const UNKNOWN_TTL_MS = 24 * 3_600_000
@@ -64,6 +65,8 @@ export class Replay {
 
   /** Applies the change in the entry at `index`. Returns a refusal if it cannot be applied. */
   *apply(change: ArchiveOrStandbyChange, index: number): LongWork<ErrorDetail | undefined> {
+    if ('spans' in change && change.spans?.every(isValidSpan) === false)
+      return invalid('the times of the changes are invalid')
     switch (change.type) {
       case 'setArchive':
         return this.#setArchive(change)

@@ -1,4 +1,4 @@
-import { type BalsaClient, clusterOf } from '../client/client.ts'
+import { type BalsaClient, clusterOf, depsOf } from '../client/client.ts'
 import type { Entry } from '../client/results.ts'
 import type { Watch } from '../client/watch.ts'
 import type { Clock } from '../clock.ts'
@@ -14,6 +14,8 @@ import type { KeyEntry } from '../wire/types.ts'
 import type { WatchEvent } from '../wire/watch.ts'
 import { inBatches } from './batches.ts'
 import type { Head, Source } from './source.ts'
+import { queryTimes, type TimedEntry } from '../client/times.ts'
+import { spanOf, type TimeSpan } from '../wire/times.ts'
 
 /**
  * Another Balsa cluster, read through the ordinary client. It may therefore run an older release, and read permission
@@ -45,7 +47,7 @@ export class BalsaSource implements Source {
   }
 
   async *changesAfter(after: number): AsyncIterable<readonly RevisionRecord[]> {
-    const watch = this.#client.watch(this.#range, { fromRevision: after + 1 })
+    const watch = this.#client.watch(this.#range, { fromRevision: after + 1, times: true })
     // Without an identity, the client would resume on any cluster with the same name, and that cluster would go
     // unverified.
     if (clusterOf(this.#client).identity === undefined) closeOnDisconnect(watch)
@@ -65,6 +67,10 @@ export class BalsaSource implements Source {
     return found
   }
 
+  async times(fromRevision: number): Promise<readonly TimeSpan[]> {
+    return (await queryTimes(depsOf(this.#client).requests, { revisions: [], fromRevision })).spans
+  }
+
   close(): Promise<void> {
     return this.#client.close()
   }
@@ -81,9 +87,11 @@ function closeOnDisconnect(watch: Watch): void {
 async function* recordsOf(watch: Watch): AsyncIterable<RevisionRecord> {
   for await (const events of watch.revisions((event) => event)) {
     const leases = new Map(events.flatMap(({ lease }) => (lease ? [[lease.id, lease]] : [])))
+    const { modRevision: revision, spans = [] }: TimedEntry = events[0]!.entry
     yield {
       ...EMPTY_RECORD,
-      revision: events[0]!.entry.modRevision,
+      revision,
+      span: spanOf(spans, revision),
       changes: events.map(recordedChangeOf),
       leases: [...leases.values()],
     }

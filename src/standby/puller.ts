@@ -22,6 +22,7 @@ import {
   revisionRecord,
   addsData,
   hasChanges,
+  type RevisionRecord,
 } from '../wire/revision-record.ts'
 import type { KeyEntry } from '../wire/types.ts'
 import { QuotaCopier } from './quota-copier.ts'
@@ -37,6 +38,7 @@ import {
   sourceIdsOf,
   unverifiableError,
 } from './verification.ts'
+import { timesOfCopy, timesOfReplay } from './source-times.ts'
 
 /** The maximum number of keys in one chunk of a copy. A chunk is applied in a single event loop turn. */
 const CHUNK_KEYS = 2000
@@ -149,13 +151,13 @@ export class Puller {
         })
         const leases = [...(await this.#leasesOf(withoutTtl)), ...first.leases]
         try {
-          await this.#propose({ type: 'replay', records: [{ ...first, leases }, ...rest] })
+          await this.#proposeReplay([{ ...first, leases }, ...rest])
         } catch (error) {
           // A standby that is out of space still accepts the leading deletes, which may make room for the rest.
           const leading = batch.slice(0, Math.max(0, batch.findIndex(addsData)))
           const deletes = leading.slice(0, leading.findLastIndex(hasChanges) + 1)
           if (error instanceof ResourceExhaustedError && deletes.length > 0)
-            await this.#propose({ type: 'replay', records: deletes })
+            await this.#proposeReplay(deletes)
           throw error
         }
       }
@@ -166,6 +168,13 @@ export class Puller {
       this.#deps.onProgress()
       polledAt = clock.now()
     }
+  }
+
+  async #proposeReplay(dated: readonly RevisionRecord[]): Promise<void> {
+    const { replica, source } = this.#deps
+    const spans = await timesOfReplay(source, replica.machine, dated)
+    const records = dated.map((record) => ({ ...record, span: undefined }))
+    await this.#propose({ type: 'replay', records, spans })
   }
 
   /** Copies the source's keys as of a revision. Only differences are written, so a retry is cheaper. */
@@ -181,11 +190,16 @@ export class Puller {
         isLast: false,
         ...fields,
       })
+    // An interrupted copy has advanced the store's revision, but not its times.
+    const isComplete = replica.machine.archiveAndStandby.following?.copyingAfter === undefined
+    const timesFrom = isComplete ? replica.machine.revision : 1
     const stale: Uint8Array[] = []
     const changed = differences(source.entries(revision), replica.machine, stale)
     for await (const entries of inChunks(changed, ({ key, value }) => key.length + value.length))
       await proposeChunk({ entries, leases: await this.#leasesOf(entries) })
     for await (const deleted of inChunks(stale, ({ length }) => length)) await proposeChunk({ deleted })
+    for await (const spans of timesOfCopy(source, replica.machine, timesFrom, revision))
+      await proposeChunk({ spans })
     await proposeChunk({ isLast: true })
     logger.info({ revision }, 'finished copying the source')
   }

@@ -2,6 +2,7 @@ import type { TlsOptions } from '../client/credentials.ts'
 import type { Quota } from '../wire/limits.ts'
 import type { RecordedLease, RevisionRecord } from '../wire/revision-record.ts'
 import type { ClusterIds, KeyEntry } from '../wire/types.ts'
+import type { TimeSpan } from '../wire/times.ts'
 
 /** A source's addresses, and this node's credentials for it. */
 export interface SourceAccess {
@@ -23,14 +24,16 @@ export interface Source {
   /** All keys as of a revision, in order. */
   entries(revision: number): AsyncIterable<KeyEntry>
   /**
-   * Yields the complete revisions after `revision`, in batches of up to about BATCH_BYTES, with their leases if the
-   * source records them. A record without changes means that there were none up to its revision. Yields empty batches
-   * while the source is idle. A source without an identity must fail when its connection breaks, so that it is
-   * verified again.
+   * Yields the complete revisions after `revision`, in batches of up to about BATCH_BYTES, with their leases and
+   * spans if the source records them. A record without changes means that there were none up to its revision. Yields
+   * empty batches while the source is idle. A source without an identity must fail when its connection breaks, so that
+   * it is verified again.
    */
   changesAfter(revision: number): AsyncIterable<readonly RevisionRecord[]>
   /** Returns those of the given leases that have not ended. */
   leases(ids: readonly bigint[]): Promise<RecordedLease[]>
+  /** Returns a page of the table of times, from the span with this revision on. Undefined if the source has no such concept. */
+  times?(fromRevision: number): Promise<readonly TimeSpan[]>
   /** The quotas that this node's credentials may see. Undefined if the source has no such concept. */
   readonly quotas?: (() => Promise<readonly Quota[]>) | undefined
   /** Fails all calls in flight. */

@@ -23,6 +23,7 @@ import {
   revisionRecord,
 } from './revision-record.ts'
 import type { ClusterRef, KeyEntry } from './types.ts'
+import { type TimeSpan, timeSpan } from './times.ts'
 
 /** The settings of a cluster's archive. */
 export interface ArchiveSettings {
@@ -102,8 +103,12 @@ export const NO_ARCHIVE_OR_STANDBY: ArchiveAndStandby = Object.freeze({
 /** The data of a log entry of kind ArchiveOrStandby. Only nodes propose these. */
 export type ArchiveOrStandbyChange =
   | { readonly type: 'setArchive'; readonly archive: ArchiveSettings | undefined }
-  /** Applies whole revisions, skipping those that the store already has. */
-  | { readonly type: 'replay'; readonly records: readonly RevisionRecord[] }
+  /** Applies whole revisions, skipping those that the store already has. `spans`: their original times. */
+  | {
+      readonly type: 'replay'
+      readonly records: readonly RevisionRecord[]
+      readonly spans?: readonly TimeSpan[]
+    }
   /** Makes a new cluster a standby, or updates the address of a standby's source. */
   | ({ readonly type: 'follow' } & FollowSettings)
   /** A batch of the source's keys as of `revision`. Batches with `deleted` keys come after all `entries`. */
@@ -114,6 +119,8 @@ export type ArchiveOrStandbyChange =
       readonly leases: readonly RecordedLease[]
       readonly deleted: readonly Uint8Array[]
       readonly isLast: boolean
+      /** A part of the source's table of times. */
+      readonly spans?: readonly TimeSpan[]
     }
   /** Makes a standby writable. `force`: even with an incomplete copy. */
   | { readonly type: 'promote'; readonly firstRevision: number; readonly force: boolean }
@@ -195,6 +202,7 @@ const setArchive = leveled<ArchiveOrStandbyChangeOf<'setArchive'>>({
 const replay = leveled<ArchiveOrStandbyChangeOf<'replay'>>({
   type: 'replay',
   records: [1, list(revisionRecord, 'records', noItemLimit), First],
+  spans: [2, list(timeSpan, 'spans', noItemLimit), Level.Times],
 })
 
 const follow = leveled<ArchiveOrStandbyChangeOf<'follow'>>({ type: 'follow', ...FOLLOW })
@@ -206,6 +214,7 @@ const copy = leveled<ArchiveOrStandbyChangeOf<'copy'>>({
   leases: [3, list(recordedLease, 'leases', noItemLimit), First],
   deleted: [4, list(bytes, 'keys', noItemLimit), First],
   isLast: [5, bool, First],
+  spans: [6, list(timeSpan, 'spans', noItemLimit), Level.Times],
 })
 
 const promote = leveled<ArchiveOrStandbyChangeOf<'promote'>>({

@@ -1,5 +1,6 @@
 import { bool, bytes, list, message, type MessageType, optional, string, uint, unlessZero } from './codec.ts'
 import { leaseId } from './leases.ts'
+import { isValidSpan, type TimeSpan, timeSpan } from './times.ts'
 
 /** A change to one key. */
 export interface RecordedChange {
@@ -27,8 +28,10 @@ export interface RecordedLease {
  */
 export interface RevisionRecord {
   readonly revision: number
-  /** The wall-clock time in Unix milliseconds; undefined if unknown. */
+  /** A wall-clock time by which this had happened, in Unix milliseconds; undefined if unknown. It selects restore points. */
   readonly timeMs: number | undefined
+  /** The revision's span in the table of times, if it has one. The state machine ignores it; see `spansIn`. */
+  readonly span?: TimeSpan | undefined
   /** Undefined if the caller was not authenticated, or is unknown. */
   readonly user: string | undefined
   /** In history order. */
@@ -67,10 +70,30 @@ export function hasEvent({ leases, endedLeases, rights }: Omit<StoreEvent, 'revi
   return leases.length > 0 || endedLeases.length > 0 || rights !== undefined
 }
 
+/**
+ * The times for an entry that replays these records. Each span ends with its last record, so that the resulting table
+ * does not depend on how records are split into entries. An invalid span costs only the time, and not the changes.
+ */
+export function spansIn(records: readonly RevisionRecord[]): TimeSpan[] {
+  const spans: TimeSpan[] = []
+  for (const { revision, span } of records) {
+    if (span === undefined || !isValidSpan(span) || span.firstRevision > revision) continue
+    const last = spans.at(-1)
+    const isRepeated =
+      last?.firstRevision === span.firstRevision &&
+      last.earliestMs === span.earliestMs &&
+      last.latestMs === span.latestMs
+    if (isRepeated) spans.pop()
+    spans.push({ ...span, lastRevision: revision })
+  }
+  return spans
+}
+
 /** An empty record, to spread into others. */
 export const EMPTY_RECORD: RevisionRecord = Object.freeze({
   revision: 0,
   timeMs: undefined,
+  span: undefined,
   user: undefined,
   changes: [],
   offset: 0,
@@ -112,4 +135,5 @@ export const revisionRecord: MessageType<RevisionRecord> = message<RevisionRecor
   rights: [9, optional(bytes)],
   sequence: [10, unlessZero(uint)],
   promotedTo: [11, unlessZero(uint)],
+  span: [12, optional(timeSpan)],
 })

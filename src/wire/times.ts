@@ -30,6 +30,16 @@ export function isApproximate({ earliestMs, latestMs }: TimeSpan): boolean {
   return latestMs - earliestMs > 2000
 }
 
+/** The year 10000. The table could not encode times that are far beyond it. */
+const MAX_TIME_MS = Date.UTC(10_000, 0)
+
+/** Validates a span from another cluster or from a file. It may be empty. */
+export function isValidSpan({ firstRevision, lastRevision, earliestMs, latestMs }: TimeSpan): boolean {
+  return (
+    firstRevision > 0 && firstRevision <= lastRevision + 1 && earliestMs <= latestMs && latestMs < MAX_TIME_MS
+  )
+}
+
 /** Finds a revision's span among spans in ascending order. */
 export function spanOf<Span extends Pick<TimeSpan, 'firstRevision' | 'lastRevision'>>(
   spans: readonly Span[],

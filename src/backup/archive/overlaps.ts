@@ -42,7 +42,11 @@ export async function* readRevisions<Part extends Span>(
  */
 function mergeCopies(copies: readonly RevisionRecord[][]): RevisionRecord[] {
   const candidates = copies.map((copy) => copy.filter(hasChanges)).filter((parts) => parts.length > 0)
-  const parts = candidates.find(([first]) => first!.timeMs !== undefined) ?? candidates[0] ?? []
+  const parts =
+    candidates.find(([first]) => first!.span !== undefined) ??
+    candidates.find(([first]) => first!.timeMs !== undefined) ??
+    candidates[0] ??
+    []
   const others = new Map<string, { readonly other: RevisionRecord; readonly timeMs: number }>()
   const numbered = new Map<number, RevisionRecord>()
   let promotion: RevisionRecord | undefined
@@ -70,7 +74,7 @@ function mergeCopies(copies: readonly RevisionRecord[][]): RevisionRecord[] {
 }
 
 function withoutChanges(record: RevisionRecord): RevisionRecord {
-  return { ...record, changes: [], offset: 0, more: false }
+  return { ...record, changes: [], offset: 0, more: false, span: undefined }
 }
 
 function identityOf(record: RevisionRecord): string {

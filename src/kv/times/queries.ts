@@ -19,6 +19,8 @@ export interface TimesView {
   /** The revision of the last change. */
   readonly revision: number
   readonly compactedRevision: number
+  /** If true, later changes may have been made, but not have arrived yet. */
+  readonly isStandby?: boolean
 }
 
 export function queryTimes(view: TimesView, { revisions, fromRevision, atMs }: TimesQuery): TimesResult {
@@ -82,10 +84,11 @@ function pointAt(view: TimesView, atMs: number): PointInTime | undefined {
   for (let i = chosen; includesTime(i); i--) revisionBefore = spans[i]!.firstRevision - 1
   const isBlurred = includesTime(chosen) && isApproximate(span)
   const precedesUnknown = span.lastRevision + 1 < (spans[chosen + 1]?.firstRevision ?? revision + 1)
+  const mayLag = view.isStandby === true && span.lastRevision >= revision
   return {
     revision: isBlurred ? span.firstRevision - 1 : span.lastRevision,
     revisionBefore,
-    isApproximate: isBlurred || precedesUnknown,
+    isApproximate: isBlurred || precedesUnknown || mayLag,
     isAmbiguous: candidates.length > 1,
   }
 }

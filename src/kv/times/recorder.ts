@@ -31,7 +31,7 @@ export class TimeRecorder {
     return spanAfter(last.revision, revision, last.timeMs, last.timeMs + STAMP_VALID_MS)
   }
 
-  stamp(revision: number, timeMs: number): void {
+  stamp(revision: number, timeMs: number, isStandby = false): void {
     const last = this.#last
     const open = this.openSpan(revision)
     if (open !== undefined) {
@@ -41,7 +41,7 @@ export class TimeRecorder {
       // A new leader appends the fast writes of its predecessor before its own first stamp.
       const [earliestMs, latestMs] = [Math.min(last.timeMs, timeMs), Math.max(last.timeMs, timeMs)]
       this.table.append(spanAfter(last.revision, revision, earliestMs, latestMs))
-    } else if (this.table.pages.length === 0) {
+    } else if (this.table.pages.length === 0 && !isStandby) {
       // A span without revisions records where the store was when times began.
       this.table.append(spanAfter(revision, revision, timeMs, timeMs))
     }
@@ -65,15 +65,18 @@ export class TimeRecorder {
   adopt(previous: number, revision: number, spans: readonly TimeSpan[]): void {
     this.#closeSpan(previous)
     this.#last &&= { ...this.#last, revision }
-    const newest = this.table.pages.at(-1)?.last
-    // So far, the table has only the start of this cluster's own times.
-    if (spans.length > 0 && newest !== undefined && newest.lastRevision < newest.firstRevision)
-      this.table.clear()
+    const added: TimeSpan[] = []
+    let passed = this.table.pages.at(-1)?.lastRevision
     for (const span of spans) {
-      const firstRevision = Math.max(span.firstRevision, (this.table.pages.at(-1)?.lastRevision ?? 0) + 1)
+      const firstRevision = Math.max(span.firstRevision, (passed ?? 0) + 1)
       const lastRevision = Math.min(span.lastRevision, revision)
-      if (firstRevision <= lastRevision) this.table.append({ ...span, firstRevision, lastRevision })
+      // Only the span that marks the beginning of times may be empty.
+      const isStart = passed === undefined && span.lastRevision <= revision
+      if (firstRevision > lastRevision && !isStart) continue
+      added.push({ ...span, firstRevision, lastRevision })
+      passed = lastRevision
     }
+    this.table.appendAll(added)
   }
 
   #closeSpan(revision: number): void {

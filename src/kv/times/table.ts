@@ -43,14 +43,25 @@ export class TimeTable {
 
   /** Adds a span after all others. One that continues the last span, with the same time, extends it. */
   append(span: TimeSpan): void {
-    const spans = this.#pages.at(-1)?.spans() ?? []
-    const last = spans.at(-1)
-    if (last !== undefined && continues(last, span))
-      return this.#splice(-1, 1, new TimePage(0, spans.with(-1, union(last, span))))
-    if (spans.length < this.#limits.spansPerPage)
-      return this.#splice(-1, 1, new TimePage(0, [...spans, span]))
-    this.#splice(this.#pages.length, 0, new TimePage(0, [span]))
-    this.#thin()
+    this.appendAll([span])
+  }
+
+  /** Has the effect of `append` for each span, but does not encode the last page every time. */
+  appendAll(added: readonly TimeSpan[]): void {
+    if (added.length === 0) return
+    let spans = this.#pages.at(-1)?.spans() ?? []
+    for (const span of added) {
+      const last = spans.at(-1)
+      if (last !== undefined && continues(last, span))
+        spans[spans.length - 1] = union(last, span)
+      else if (spans.length < this.#limits.spansPerPage) spans.push(span)
+      else {
+        this.#splice(-1, 1, new TimePage(0, spans), new TimePage(0, [span]))
+        this.#thin()
+        spans = [span]
+      }
+    }
+    this.#splice(-1, 1, new TimePage(0, spans))
   }
 
   clear(): void {

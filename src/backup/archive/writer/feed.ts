@@ -10,6 +10,7 @@ import {
   type StoreEvent,
 } from '../../../wire/revision-record.ts'
 import type { Journal } from './journal.ts'
+import { isApproximate, spanOf, STAMP_VALID_MS, type TimeSpan } from '../../../wire/times.ts'
 
 /** The maximum amount of history or events to read at a time. */
 const BATCH_BYTES = 256 * 1024
@@ -32,8 +33,9 @@ interface RevisionBatch {
 }
 
 /**
- * Builds records from the replicated history and events. The journal only adds timestamps and users, except below
- * feature level `Identity`, where it also holds the events. The feed buffers nothing, no matter how far behind it is.
+ * Builds records from the replicated history, events and times. The journal only adds users and finer times, except
+ * below feature level `Identity`, where it also holds the events. The feed buffers nothing, no matter how far behind it
+ * is.
  */
 export class Feed {
   readonly #journal: Journal
@@ -105,6 +107,7 @@ export class Feed {
       (change) => this.#addChange(batches, change),
       this.isWithinRevision ? cursor.next + 1 : last + 1,
     )
+    const { spans } = machine.readTimes({ revisions: [...batches.keys()] })
     for (const [revision, { changes, leases }] of batches) {
       if (!this.#addEvents(records, machine, revision - 1)) break
       const { timeMs, user } = this.#journal.noteOf(revision) ?? {}
@@ -113,7 +116,7 @@ export class Feed {
       records.push({
         ...EMPTY_RECORD,
         revision,
-        timeMs,
+        ...timesOf(spanOf(spans, revision), timeMs),
         user,
         changes,
         offset: this.#offset,
@@ -199,6 +202,21 @@ export function isReadable(
   upTo: number,
 ): boolean {
   return !isBusy || (upTo < revision && !isUnloaded && archiveAndStandby.following === undefined)
+}
+
+/**
+ * A restore to a time must include no later change, so `timeMs` is the lower of two upper bounds.
+ *
+ * @param appliedAtMs the journal's time. On a standby, it can be long after the write.
+ */
+function timesOf(
+  span: TimeSpan | undefined,
+  appliedAtMs: number | undefined,
+): Pick<RevisionRecord, 'span' | 'timeMs'> {
+  if (span === undefined || isApproximate(span)) return { span, timeMs: appliedAtMs }
+  // Every leader archives the same period, whether or not the next stamp has shortened it by then.
+  const latestMs = Math.max(span.latestMs, span.earliestMs + STAMP_VALID_MS)
+  return { span: { ...span, latestMs }, timeMs: Math.min(appliedAtMs ?? Infinity, span.latestMs) }
 }
 
 /** True while some events may exist only in the journal. */

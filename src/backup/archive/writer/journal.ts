@@ -37,7 +37,7 @@ export interface JournalDeps {
  * journal also substitutes for the `EventLog`.
  *
  * A node that applies an entry late cannot rely on its own clock. It uses the same leader's next timestamp entry,
- * which follows within a second. If there is none, the time remains unknown.
+ * which follows within a second. If there is none, the feed relies on the table of times.
  */
 export class Journal {
   /** Notes may be missing up to this revision; -1 if none are. */

@@ -1,0 +1,53 @@
+import { BalsaError } from '../errors.ts'
+import { Level } from '../kv/feature-level.ts'
+import type { StateMachine } from '../kv/types.ts'
+import { hasChanges, type RevisionRecord, spansIn } from '../wire/revision-record.ts'
+import { isValidSpan, MAX_TIME_SPANS, type TimeSpan } from '../wire/times.ts'
+import type { Source } from './source.ts'
+
+type TimeSource = Pick<Source, 'times'>
+
+/** Yields the source's times for the revisions from `first` to `last`, in pages, if the standby can store them. */
+export async function* timesOfCopy(
+  source: TimeSource,
+  { featureLevel }: StateMachine,
+  first: number,
+  last: number,
+): AsyncIterable<readonly TimeSpan[]> {
+  if (featureLevel < Level.Times || source.times === undefined) return
+  for (let from = first; from <= last;) {
+    const page = await source.times(from)
+    if (page.length > 0) yield page.filter(isValidSpan)
+    if (page.length < MAX_TIME_SPANS) return
+    from = page.at(-1)!.lastRevision + 1
+  }
+}
+
+/**
+ * The source's times for the next records, if the standby can store them. They come with the changes, except those of
+ * revisions outside the prefix. These are requested too, or a read at their time would count as approximate.
+ */
+export async function timesOfReplay(
+  source: TimeSource,
+  machine: StateMachine,
+  records: readonly RevisionRecord[],
+): Promise<readonly TimeSpan[]> {
+  const { featureLevel, revision } = machine
+  if (featureLevel < Level.Times || source.times === undefined) return []
+  const spans = spansIn(records)
+  // Fast writes that the source's new leader recovered can arrive before they have a time.
+  const isDated = machine.readTimes({ revisions: [], fromRevision: revision }).spans.length > 0
+  const datedUpTo = isDated ? revision : revision - 1
+  const hasTimes = spans.length > 0 || (isDated && !records.some(hasChanges))
+  const isCovered =
+    spans.at(-1)?.lastRevision === records.at(-1)!.revision &&
+    spans.every(({ firstRevision }, i) => firstRevision <= (spans[i - 1]?.lastRevision ?? datedUpTo) + 1)
+  if (isCovered || !hasTimes) return spans
+  try {
+    return [...(await source.times(datedUpTo + 1)).filter(isValidSpan), ...spans]
+  } catch (error) {
+    // The source may be lost for good, and these changes have already arrived.
+    if (error instanceof BalsaError) return spans
+    throw error
+  }
+}
