@@ -8,6 +8,7 @@ import { sealEntries } from '../../src/wire/entry.ts'
 import type { Operation } from '../../src/wire/types.ts'
 import { Rng } from '../sim/engine/rng.ts'
 import { load, replay } from './content.ts'
+import { encodeFeatureLevel, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 
 /** A data directory as left by a crash, with earlier copies of it. */
 export interface Image {
@@ -90,7 +91,9 @@ export async function checkpoint({ directory, machine }: LoadedReplica): Promise
 function proposals(last: LogPosition, revision: number, rng: Rng, maxValueBytes: number): Proposal[] {
   return Array.from({ length: ENTRIES }, (_, i) => {
     if (i === 0) return { kind: EntryKind.Session, data: encodeSessionChange({ type: 'open', ttlMs: 0 }) }
-    if (i === 1) return { kind: EntryKind.Time, data: encodeTimeStamp(last.index) }
+    if (i === 1) return { kind: EntryKind.Time, data: encodeTimeStamp(last.index, 1000 * last.index) }
+    if (i === 3 && last.index === 0)
+      return { kind: EntryKind.FeatureLevel, data: encodeFeatureLevel(NEWEST_LEVEL) }
     if (i === 2) {
       const operation = { type: 'compact', revision: Math.max(1, revision - 100) } as const
       return { kind: EntryKind.Command, data: encodeCommand({ ...NO_SESSION, operation }) }

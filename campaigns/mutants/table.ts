@@ -19,6 +19,7 @@ import { SELF_REPAIR } from './table/self-repair.ts'
 import { SERVING } from './table/serving.ts'
 import { SESSIONS } from './table/sessions.ts'
 import { SNAPSHOTS } from './table/snapshots.ts'
+import { TIMES } from './table/times.ts'
 import { TOKENS } from './table/tokens.ts'
 import { TRANSACTIONS } from './table/transactions.ts'
 import { TRANSFERS } from './table/transfers.ts'
@@ -41,6 +42,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...RESENDS,
   ...MEMORY,
   ...COMPACTION,
+  ...TIMES,
   ...TRANSACTIONS,
   ...COUNTERS,
   ...LEASES,

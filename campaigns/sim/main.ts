@@ -35,6 +35,7 @@
 // - Jobs, tasks under locks, leaders and mirrors keep the library's promises: see swarm/task-runner.ts.
 // - A reused sequence number is refused, and a retry never is: see swarm/sequence-reuse.ts.
 // - Writes without a session survive their leader, and are applied at most once: see swarm/sessionless-writes.ts.
+// - Revisions have the time of their leader's wall clock, which may be wrong and jump: see time-model.ts.
 // - Rate limits come with a response budget for one range of a few keys. At the end, no response may still hold it.
 //   The budget of watches then holds only a few events.
 //
@@ -72,6 +73,7 @@
 //   (the target damages some objects in these seeds).
 // - A standby has a prefix of its source's history, with the TTLs of its leases. It catches up, or stops for a valid
 //   reason.
+// - Standbys, archives and restores keep the original times of revisions.
 // - Within a lineage, revisions never go back, lease and session ids never repeat, and a client never writes to a
 //   cluster that does not continue its previous one.
 //

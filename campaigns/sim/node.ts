@@ -57,6 +57,7 @@ import { TIGHT_WATCH_BYTES, TightBudget } from './tight-budget.ts'
 import type { Caller, IncomingStream } from '../../src/rpc/message-stream.ts'
 import type { NodeCondition } from '../../src/replica/health/conditions.ts'
 import { status } from '../../src/rpc/status.ts'
+import type { TimeModel } from './time-model.ts'
 
 export { SILENT }
 
@@ -78,6 +79,7 @@ export interface NodeHost {
   readonly ids: readonly NodeId[]
   readonly invariants?: Invariants
   readonly stored?: StoredStates
+  readonly times?: TimeModel
   readonly observer?: { started(id: NodeId, replica: Replica, loaded: LoadedReplica): void } | undefined
   broken(rule: string, what: string): void
   /** Called whenever any node applies an entry. */
@@ -136,6 +138,7 @@ export class SimulatedNode {
   /** The rate of its clock when no fault affects it. */
   readonly #normalClockRate: number
   #clockRate: number
+  #skewMs = 0
   /** The up-to-date disk image, saved while the node runs on an older copy. */
   #latestImage: DiskImage | undefined
   /** Requests that its router has accepted but not finished. */
@@ -222,6 +225,7 @@ export class SimulatedNode {
     const process = new Process(this.id, this.#world.events)
     this.#process = process
     process.clock.setRate(this.#clockRate)
+    process.clock.skewMs = this.#skewMs
     this.disk.behavior.crashIn = this.disk.behavior.crashAt = undefined
     this.starts++
     this.#world.trace.note(this.id, () => 'starts')
@@ -377,6 +381,13 @@ export class SimulatedNode {
     this.#process?.clock.jump(milliseconds)
   }
 
+  /** Sets the error of its wall clock, which outlasts restarts and the end of the faults. */
+  skewWallClock(milliseconds: number): void {
+    this.#world.trace.note(this.id, () => `wall clock is off by ${Math.round(milliseconds)} ms`)
+    this.#skewMs = milliseconds
+    if (this.#process !== undefined) this.#process.clock.skewMs = milliseconds
+  }
+
   /** Clears all faults, and makes sure that the node is upgraded and running. */
   heal(): void {
     const { behavior } = this.disk
@@ -472,17 +483,21 @@ export class SimulatedNode {
   }
 
   #assemble(process: Process, loaded: LoadedReplica): AssembledNode {
-    const { network, invariants, plan, trace } = this.#world
+    const { network, invariants, plan, times, trace } = this.#world
     const { id } = this
     const indexScale = plan.swarm?.memory.has(id) ? plan.swarm.indexScale : 1
-    const watch = (machine: StateMachine): StateMachine =>
-      new WatchedMachine(
+    const watch = (machine: StateMachine): StateMachine => {
+      let { revision } = machine
+      times?.check(machine)
+      return new WatchedMachine(
         machine,
         {
           applied: (entry, result, hash) => {
             if (!process.alive) return
             invariants?.applied(id, entry, result, hash)
             this.#expectSupported(entry)
+            if (machine.revision > revision) times?.applied(entry, machine)
+            revision = machine.revision
             this.#world.applied(entry, result, machine, hash)
           },
           checkpointWritten: (index) => invariants?.checkpointWritten(id, index),
@@ -494,6 +509,7 @@ export class SimulatedNode {
         },
         indexScale,
       )
+    }
     const restore: LoadedReplica['restore'] = async (store) => {
       const machine = await loaded.restore(store)
       if (process.alive) invariants?.installed(id, machine.applied, machine.stateHash())
@@ -517,6 +533,10 @@ export class SimulatedNode {
       if (!process.alive || this.onOlderCopy) return
       invariants?.stepped(id, inputs, output, replica.core.view())
       trace.stepped(id, inputs, output)
+      const { role, term } = output.status ?? replica.status
+      const ownTerm = role === 'leader' ? term : output.proposed?.term
+      for (const entry of output.write?.entries ?? [])
+        if (entry.term === ownTerm) times?.appended(entry, process.clock.timeOfDay())
       if (inputs.some(({ type }) => type === 'pipelineReads'))
         this.#world.countRequest?.(`read rounds pipelined by ${replica.status.role}s`)
       if (output.messages.some((message) => message.type === 'append' && message.isNews))

@@ -120,7 +120,7 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
     // Usually so small that even a briefly absent node needs a snapshot.
     logKeepBytes: Rng.of(seed, 'compaction').pick([0, 0, 1024, 4096, 1024 * 1024]),
     cacheBytes: rng.pick([0, 4096, 1024 * 1024]),
-    limits: limitsOf(rng, options),
+    limits: { ...limitsOf(rng, options), times: timeLimitsOf(seed) },
     tuning: tuningOf(seed),
     summaries: Rng.of(seed, 'summaries').pick([undefined, { recentBytes: 0, maxFraction: Infinity }]),
     history: historyOf(seed),
@@ -165,6 +165,18 @@ function limitsOf(rng: Rng, options: PlanOptions): KvLimits {
     ...(rng.chance(0.4) && shortTtl),
     ...(rng.chance(0.15) && { maxSessions: 2 + rng.below(2) }),
   })
+}
+
+/** Most runs have a table of times that is thinned within seconds. */
+function timeLimitsOf(seed: number): KvLimits['times'] {
+  const rng = Rng.of(seed, 'times')
+  if (rng.chance(0.3)) return KV_LIMITS.times
+  return {
+    spansPerPage: rng.pick([2, 3]),
+    exactPages: rng.pick([2, 3]),
+    pagesPerTier: rng.pick([1, 2]),
+    maxTier: rng.pick([1, 2]),
+  }
 }
 
 /** In some runs, the cluster is upgraded one node at a time, in random order. */

@@ -17,6 +17,7 @@ import { expectSlowLeaderToLeave } from './swarm/leadership.ts'
 import { Rng } from './engine/rng.ts'
 import { failLeader } from './swarm/interrupted-writes.ts'
 import { ReadBursts } from './workload/read-bursts.ts'
+import { skewWallClocks, writeWithoutRecentStamp } from './swarm/wall-clocks.ts'
 
 /** The result of a run. */
 export interface RunResult {
@@ -106,6 +107,7 @@ class Run {
       client.start()
     for (const watcher of world.watchers) watcher.start()
     world.swarm?.start()
+    if (world.plan.swarm?.hasSkew) skewWallClocks(world)
     const bursts = new ReadBursts(world)
     bursts.start()
     runMicrotasks()
@@ -135,6 +137,7 @@ class Run {
     this.#expectTokens()
     this.#expectRecovery()
     if (world.plan.swarm?.features.has('slow-nodes')) expectSlowLeaderToLeave(world)
+    this.#expectTimes()
     this.#expectAgreement()
     this.#expectWatchersCaughtUp()
     this.#expectLinearizable()
@@ -411,6 +414,17 @@ class Run {
       if (events.now > deadline) world.broken('liveness', `after the remedies, ${problem}`)
       this.#until(events.now + 4 * RETRY_MS)
     }
+  }
+
+  /** Every node has the times of all revisions since the upgrade. */
+  #expectTimes(): void {
+    const world = this.#world
+    if (world.swarm === undefined || world.breach !== undefined) return
+    writeWithoutRecentStamp(world)
+    this.#expectLeader()
+    this.#expectAgreement()
+    for (const { replica } of world.nodes)
+      if (replica && world.times.checkTable(replica.machine)) world.countRequest('tables of times thinned')
   }
 
   /** With no operations in progress, all nodes converge on the same state. */

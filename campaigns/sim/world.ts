@@ -31,6 +31,7 @@ import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 import type { Replica } from '../../src/replica/replica.ts'
 import type { LoadedReplica } from '../../src/replica/loading.ts'
 import type { WorldView } from './world-view.ts'
+import { TimeModel } from './time-model.ts'
 
 /** Watches a run from the outside. */
 export interface Observer {
@@ -47,6 +48,7 @@ export class World extends Stage implements WorldView {
   readonly invariants: Invariants
   readonly ledger: Ledger
   readonly stored: StoredStates
+  readonly times: TimeModel
   readonly ids: readonly NodeId[]
   /** All nodes except the plan's read replica. */
   readonly voterIds: readonly NodeId[]
@@ -96,6 +98,7 @@ export class World extends Stage implements WorldView {
       this.swarm?.changed(change)
     })
     this.stored = new StoredStates(this.ledger, broken)
+    this.times = new TimeModel(plan, broken)
     this.network = new Network(this.events, Rng.of(plan.seed, 'network'), plan.latencyMs, {
       delivered: (from, to, frame, path) => {
         this.trace.frame(from, to, frame)

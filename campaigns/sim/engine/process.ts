@@ -76,6 +76,8 @@ export class Process {
 
 /** A process's own clock, which may run fast or slow, or jump ahead. */
 class SimulatedClock implements Clock {
+  /** The error of the wall clock. */
+  skewMs = 0
   readonly #events: Events
   readonly #process: Process
   readonly #timers = new Set<SimulatedTimer>()
@@ -99,7 +101,7 @@ class SimulatedClock implements Clock {
   }
 
   timeOfDay(): number {
-    return Math.floor(this.#events.epochMs + this.#events.now)
+    return Math.floor(this.#events.epochMs + this.#events.now + this.skewMs)
   }
 
   after(milliseconds: number, run: () => void): Timer {

@@ -15,6 +15,7 @@ import { RecoveryNode } from './node.ts'
 import type { RecoverySettings } from './settings.ts'
 import type { Target } from './target.ts'
 import type { Step, RecoveryView, ClusterView } from './views.ts'
+import { TimeModel } from '../time-model.ts'
 
 /** How a cluster is installed. */
 export interface ClusterSetup {
@@ -59,6 +60,7 @@ export class Cluster implements ClusterView, FaultTarget, NodeHost {
   readonly ids: readonly NodeId[]
   readonly nodes: readonly RecoveryNode[]
   readonly history = new History()
+  readonly times: TimeModel
   /** The clusters whose data it inherited. */
   readonly parents = new Set<ClusterView>()
   /** The state after the latest entry that any node has applied. */
@@ -88,6 +90,7 @@ export class Cluster implements ClusterView, FaultTarget, NodeHost {
     const old = ids.filter((_, i) => mayBeOld && this.events.now < oldUntilMs && (i === 0 || rng.chance(0.5)))
     const upgrades = new Map(old.map((id) => [id, oldUntilMs + rng.between(0, 3000)]))
     this.plan = { ...world.plan, seed: rng.below(2 ** 32), upgrades }
+    this.times = host?.times ?? new TimeModel(this.plan, (rule, what) => this.broken(rule, what))
     this.nodes = ids.map((id) => new RecoveryNode(this, id, host, setup))
   }
 
@@ -169,7 +172,7 @@ export class Cluster implements ClusterView, FaultTarget, NodeHost {
     }
     this.trace.note(this.label, () => `entry ${after.index} leads to ${describe(after)}`)
     const { archives, encryption, lineages, standbys } = this.world
-    const replayed = standbys.stepped(this, before, after)
+    const replayed = standbys.stepped(this, before, after, machine)
     if (after.archiveAndStandby.following?.copyingAfter === undefined)
       this.history.add({ ...after.state, replayed })
     archives.stepped(this, before, after)

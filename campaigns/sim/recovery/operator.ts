@@ -234,6 +234,7 @@ export class Operator {
     const onLoad = (machine: StateMachine): void => {
       this.#world.lineages.restored(cluster, machine.featureLevel)
       this.#checkPassword(cluster, machine, rootPassword)
+      this.#inheritTimes(cluster, origin.cluster, machine, revision)
       const mismatch = origin.cluster.history.mismatch(stateOf(machine), revision, mustBeLast)
       if (mismatch !== undefined) cluster.broken('restores', `at revision ${revision}, ${mismatch}`)
     }
@@ -274,6 +275,7 @@ export class Operator {
       if (archiveAndStandby?.archive !== undefined && machine.archiveAndStandby.archive === undefined)
         cluster.broken('archives', 'forced recovery turned off archiving')
       this.#world.encryption.recovered(cluster, archiveAndStandby?.archive, machine.archiveAndStandby.archive)
+      this.#inheritTimes(cluster, old, machine, revision)
       // The survivor's log may end with entries that were never committed, and so were never recorded.
       const passed = machine.lineage.ordinal(lastRevision) - machine.lineage.ordinal(revision)
       for (let i = passed - 1; i >= 0; i--) {
@@ -328,6 +330,11 @@ export class Operator {
     cluster.parents.add(parent)
     cluster.history.inherited = { from: parent.history, upTo }
     this.#world.lineages.recordSuccessor(cluster, known)
+  }
+
+  #inheritTimes(cluster: Cluster, { times }: ClusterView, machine: StateMachine, upTo: number): void {
+    if (cluster.times.inherit(times, machine, times.revisionsUpTo(upTo)) > 0)
+      this.#world.count('restores: times kept')
   }
 
   get #randomness(): { pickIncarnation: () => number; randomBytes: (count: number) => Uint8Array } {

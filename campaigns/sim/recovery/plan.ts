@@ -40,7 +40,7 @@ export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan
     checkpointIntervalMs: rng.pick([500, 2000, 5000]),
     cacheBytes: rng.pick([0, 4096]),
     timeoutMs: rng.pick([1000, 3000]),
-    limits: { ...KV_LIMITS, ...(rng.chance(0.15) && { maxUnarchivedEvents: 4 }) },
+    limits: { ...KV_LIMITS, times: base.limits.times, ...(rng.chance(0.15) && { maxUnarchivedEvents: 4 }) },
     history: {
       historyRevisions: rng.pick([5, 30, 10_000]),
       historyMs: rng.pick([1, 3000]),

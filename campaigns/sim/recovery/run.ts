@@ -78,6 +78,8 @@ async function expectCatchUp(world: RecoveryWorld, { process }: Operator): Promi
     for (let lag; cluster.isRunning && (lag = await lagOf(cluster)) !== undefined; await process.sleep(500))
       if (events.now > deadline) return cluster.broken('liveness', lag)
   }
+  for (const { nodes, times } of world.running)
+    for (const { replica } of nodes) if (replica !== undefined) times.check(replica.machine)
   await archives.check(world.clusters)
 }
 

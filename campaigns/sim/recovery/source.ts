@@ -45,7 +45,7 @@ export function openSource(
   return asEtcdSource(source)
 }
 
-/** Hides what etcd cannot report: the cluster's identity, and the TTLs of past changes. */
+/** Hides what etcd cannot report: the cluster's identity, and the times and TTLs of past changes. */
 function asEtcdSource(source: Source): Source {
   return {
     async head() {
@@ -55,7 +55,7 @@ function asEtcdSource(source: Source): Source {
     entries: (revision) => source.entries(revision),
     async *changesAfter(revision) {
       for await (const batch of source.changesAfter(revision))
-        yield batch.map((record) => ({ ...record, leases: [] }))
+        yield batch.map((record) => ({ ...record, leases: [], span: undefined }))
     },
     leases: (ids) => source.leases(ids),
     close: () => source.close(),

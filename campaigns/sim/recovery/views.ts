@@ -5,6 +5,7 @@ import type { Network } from '../engine/network.ts'
 import type { Stage } from '../stage.ts'
 import type { History, State } from './history.ts'
 import type { RecoverySettings } from './settings.ts'
+import type { TimeModel } from '../time-model.ts'
 
 /** A `RecoveryWorld` as its parts see it. The world creates them, so they do not import it. */
 export interface RecoveryView extends Readonly<
@@ -28,6 +29,7 @@ export interface ClusterView {
   readonly label: string
   readonly ids: readonly NodeId[]
   readonly history: History
+  readonly times: TimeModel
   readonly parents: Set<ClusterView>
   readonly step: Step | undefined
   readonly revision: number

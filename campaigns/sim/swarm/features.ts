@@ -46,6 +46,8 @@ export interface SwarmPlan {
   readonly serviceCaller: string | undefined
   /** With access control, applications log in with an issuer's tokens. */
   readonly hasIssuer: boolean
+  /** The nodes' wall clocks differ, and jump. */
+  readonly hasSkew: boolean
   /** In bytes. A node that is not listed has no limit. */
   readonly memory: ReadonlyMap<NodeId, number>
   /** Each byte of the index counts as this many, so that a few dozen keys fill a node. */

@@ -71,6 +71,8 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
       serviceCaller: has('jobs') ? 't4' : undefined,
       // They have their tokens from the start, which no older release accepts.
       hasIssuer: !has('mixed-releases') && Rng.of(seed, 'issuer').chance(0.5),
+      // Tokens and the archive's retention require clocks that are in sync.
+      hasSkew: !has('access-control') && !has('archive') && Rng.of(seed, 'skew').chance(0.8),
       memory: has('low-memory') ? memoryOf(rng, voters, readReplica, standbyNodes) : new Map(),
       // A lease takes as much memory as five keys.
       indexScale: Math.round(rng.between(6000, 14_000) / (hasLeases ? 2 : 1)),

@@ -34,6 +34,8 @@ describe('the recovery simulation', () => {
       'encryption: rotated',
       'encryption: missing keys reported',
       'standby: replays',
+      'standby: times kept',
+      'restores: times kept',
       'operator: promote',
       'operator: restore an archive',
       'clients: lease ids',

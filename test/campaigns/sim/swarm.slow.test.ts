@@ -52,6 +52,16 @@ describe('the swarm', () => {
     assert.deepEqual([...missing], [])
   })
 
+  it('checks times with wrong clocks, idle periods and a thinned table', async () => {
+    const missing = new Set(['wall clock jumps', 'writes after an idle period', 'tables of times thinned'])
+    for (let seed = 1; seed <= 10 && missing.size > 0; seed++) {
+      const { breach, requests } = await scenarioOf(seed, { ...EVERYTHING, features: ['standby'] }).run()
+      assert.equal(breach, undefined)
+      for (const what of Object.keys(requests)) missing.delete(what)
+    }
+    assert.deepEqual([...missing], [])
+  })
+
   it('replays a seed exactly', async () => {
     const again = await scenarioOf(1, EVERYTHING).run(() => {})
     assert.equal(again.traceHash, results[0]!.traceHash)

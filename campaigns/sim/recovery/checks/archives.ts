@@ -14,6 +14,7 @@ import { differenceOf, type State, stateOf } from '../history.ts'
 import type { Target } from '../target.ts'
 import type { Step, ClusterView, RecoveryView } from '../views.ts'
 import type { EncryptionChecks } from './encryption.ts'
+import type { TimeModel } from '../../time-model.ts'
 
 /** Runs do not wait for a longer retention period to pass. */
 const MAX_KEEP_MS = 10_000
@@ -146,7 +147,7 @@ export class ArchiveChecks {
       // A base may temporarily be ahead of the changes. A segment may not, since that means its writer skipped some.
       if (!dir.mayHaveGap && catalog.segments.some(({ first }) => first > reach + 1))
         cluster.broken('archives', `it skips the changes after revision ${reach}, although none were dropped`)
-      const state = await rebuild(archive, restorePoint)
+      const state = await rebuild(archive, restorePoint, cluster.times)
       const mismatch = cluster.history.mismatch(state, restorePoint.revision, mustBeLast)
       if (mismatch !== undefined)
         cluster.broken(
@@ -204,7 +205,7 @@ export class ArchiveChecks {
       return `the archive is missing revisions ${gap.first} to ${gap.last}`
     if (reachOf(timeline.catalog, timeline.catalog.bases.at(-1)!.revision) < revision)
       return `the archive has ${timeline.extent}, but not ${revision}`
-    const state = await rebuild(timeline.archive, timeline.atRevision(revision))
+    const state = await rebuild(timeline.archive, timeline.atRevision(revision), cluster.times)
     const mismatch = cluster.history.mismatch(state, revision, true)
     if (mismatch !== undefined) return `at the end of the archive, ${mismatch}`
     const stale = this.#world.plan.encrypts ? await this.#keyLag(step, timeline, state) : undefined
@@ -247,11 +248,13 @@ export class ArchiveChecks {
 }
 
 /** An in-memory equivalent of `balsa archive get`. */
-async function rebuild(archive: Archive, restorePoint: RestorePoint): Promise<State> {
+async function rebuild(archive: Archive, restorePoint: RestorePoint, times?: TimeModel): Promise<State> {
   const { name, source, changes } = openRestorePoint(archive, restorePoint, () => {})
   const store = new MemoryStateStore()
   await store.open()
   const keptOpen = { fill: store.fill.bind(store), close: async () => {} }
   await readBackup(source, { name, destination: { ...nullDestination(), store: keptOpen } })
-  return stateOf(await replayChanges(store, changes))
+  const machine = await replayChanges(store, changes)
+  times?.check(machine)
+  return stateOf(machine)
 }

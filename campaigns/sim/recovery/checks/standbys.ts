@@ -1,6 +1,7 @@
 import { Level } from '../../../../src/kv/feature-level.ts'
 import { keysText, type State, textOf, within } from '../history.ts'
 import type { Step, ClusterView, RecoveryView } from '../views.ts'
+import type { StateMachine } from '../../../../src/kv/types.ts'
 
 /** The TTL that docs/standby.md promises for a lease whose real TTL is unknown. */
 const UNKNOWN_TTL_MS = 24 * 3_600_000
@@ -56,7 +57,7 @@ export class StandbyChecks {
   }
 
   /** Checks an applied entry. Returns the source history that it replayed part of, if any. */
-  stepped(standby: ClusterView, before: Step, after: Step): State['replayed'] {
+  stepped(standby: ClusterView, before: Step, after: Step, machine: StateMachine): State['replayed'] {
     const { following } = after.archiveAndStandby
     if (following === undefined) return undefined
     const known = this.#standbys.get(standby)!
@@ -101,7 +102,19 @@ export class StandbyChecks {
     }
     this.#world.count(`standby: ${isCopy ? (kept ? 'later copies' : 'first copies') : 'replays'}`)
     this.#checkTtls(standby, source, known, state)
+    const arrived = state.keys
+      .map(({ modRevision }) => modRevision)
+      .filter((each) => each > (kept?.revision ?? 0))
+    this.#checkTimes(standby, source, machine, arrived)
     return isCopy ? undefined : { from: source.history, prefix }
+  }
+
+  #checkTimes(standby: ClusterView, source: ClusterView, machine: StateMachine, revisions: number[]): void {
+    const isEtcd = this.#world.isEtcd(source.site)
+    const isComplete = !isEtcd && standby.plan.upgrades.size === 0
+    if (standby.times.inherit(source.times, machine, revisions, isComplete) === 0) return
+    if (isEtcd) standby.broken('times', 'it has times for changes from etcd')
+    this.#world.count('standby: times kept')
   }
 
   #checkTtls(standby: ClusterView, source: ClusterView, { copiedAt }: StandbyRecord, state: State): void {

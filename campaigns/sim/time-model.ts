@@ -1,0 +1,128 @@
+import { Level } from '../../src/kv/feature-level.ts'
+import type { StateMachine } from '../../src/kv/types.ts'
+import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
+import { isApproximate, spanOf, STAMP_VALID_MS, type TimeSpan } from '../../src/wire/times.ts'
+import type { Settings } from './settings.ts'
+
+/** The error that the documentation allows for a time that is not approximate. */
+const TOLERANCE_MS = 2000
+
+interface Written {
+  /** The leader's wall clock at the append. Undefined if the store must not know the time. */
+  readonly atMs: number | undefined
+  /** Fast writes that a new leader recovered. They are dated only by its next stamp. */
+  readonly isRecovered: boolean
+}
+
+/** Records when one cluster's revisions were really written, without reading any stamp, and checks stores against that. */
+export class TimeModel {
+  readonly #plan: Settings
+  readonly #broken: (what: string) => void
+  /** By term and index. */
+  readonly #appendedAt = new Map<string, number>()
+  readonly #written = new Map<number, Written>()
+
+  constructor(plan: Settings, broken: (rule: string, what: string) => void) {
+    this.#plan = plan
+    this.#broken = (what) => broken('times', what)
+  }
+
+  appended({ term, index }: LogEntry, wallClockMs: number): void {
+    this.#appendedAt.set(`${term}/${index}`, wallClockMs)
+  }
+
+  /** A node has applied an entry that created a revision. The time must be exact from this moment on. */
+  applied({ kind, term, index }: LogEntry, machine: StateMachine): void {
+    const atMs = this.#appendedAt.get(`${term}/${index}`)
+    if (kind === EntryKind.ArchiveOrStandby || atMs === undefined) return
+    const { revision, featureLevel } = machine
+    const isRecovered = kind === EntryKind.Recovery
+    const written = { atMs: featureLevel >= Level.Times ? atMs : undefined, isRecovered }
+    this.#written.set(revision, written)
+    const [span] = machine.readTimes({ revisions: [revision] }).spans
+    this.#compare(revision, written, span, !isRecovered)
+    if (span !== undefined && (isApproximate(span) || atMs > span.latestMs))
+      this.#broken(`the new revision ${revision} from ${atMs} is dated ${JSON.stringify(span)}`)
+  }
+
+  /** Checks a store of this cluster, or one that was rebuilt from it, and returns the revisions that it dates. */
+  check(
+    machine: StateMachine,
+    revisions = this.revisionsUpTo(machine.revision),
+    isComplete = machine.featureLevel >= Level.Times,
+  ): number[] {
+    if (machine.archiveAndStandby.following?.copyingAfter !== undefined) return []
+    const { spans } = machine.readTimes({ revisions })
+    return revisions.filter((revision) => {
+      const [written, span] = [this.#written.get(revision), spanOf(spans, revision)]
+      if (written !== undefined) this.#compare(revision, written, span, isComplete && !written.isRecovered)
+      return written !== undefined && span !== undefined
+    })
+  }
+
+  /** Checks the times that came from another cluster, and expects them from now on. Returns their number. */
+  inherit(from: TimeModel, machine: StateMachine, revisions: number[], isComplete?: boolean): number {
+    const dated = from.check(machine, revisions, isComplete)
+    for (const revision of dated) this.#written.set(revision, from.#written.get(revision)!)
+    return dated.length
+  }
+
+  revisionsUpTo(last: number): number[] {
+    return [...this.#written.keys()].filter((revision) => revision <= last)
+  }
+
+  /** Checks the whole table of a cluster without ancestors, once it is calm. Returns true if that was thinned. */
+  checkTable(machine: StateMachine): boolean {
+    const { spansPerPage, exactPages, pagesPerTier, maxTier } = this.#plan.limits.times
+    const { spans } = machine.readTimes({ revisions: [], fromRevision: 1 })
+    if (spans.length > spansPerPage * (exactPages + pagesPerTier * maxTier) + 1)
+      this.#broken(`the table has grown to ${spans.length} spans`)
+    const dated = this.check(machine)
+    const missing = this.revisionsUpTo(machine.revision).find(
+      (revision) => revision > (dated[0] ?? Infinity) && spanOf(spans, revision) === undefined,
+    )
+    if (missing !== undefined) this.#broken(`revision ${missing} never got a time`)
+    const recovered = dated.filter((revision) => this.#written.get(revision)!.isRecovered)
+    const isThinned = (span: TimeSpan): boolean =>
+      isApproximate(span) && !recovered.some((revision) => spanOf([span], revision))
+    const blurred = spans.slice(-spansPerPage * (exactPages - 2) - 2).find(isThinned)
+    if (blurred !== undefined) this.#broken(`a recent span is approximate: ${JSON.stringify(blurred)}`)
+    if (!this.#hasSkew) for (const revision of dated) this.#checkPoint(machine, revision)
+    return spans.some(isThinned)
+  }
+
+  get #hasSkew(): boolean {
+    return this.#plan.swarm?.hasSkew === true
+  }
+
+  #checkPoint(machine: StateMachine, revision: number): void {
+    const atMs = this.#written.get(revision)!.atMs!
+    const { point } = machine.readTimes({ revisions: [], atMs })
+    const isRight =
+      point !== undefined &&
+      !point.isAmbiguous &&
+      point.revisionBefore < revision &&
+      (point.isApproximate || point.revision >= revision) &&
+      (this.#written.get(point.revision)?.atMs ?? 0) <= atMs + TOLERANCE_MS
+    if (!isRight)
+      this.#broken(
+        `revision ${revision} was written at ${atMs}, but that time leads to ${JSON.stringify(point)}`,
+      )
+  }
+
+  #compare(revision: number, written: Written, span: TimeSpan | undefined, isRequired: boolean): void {
+    const { atMs, isRecovered } = written
+    // The span of recovered writes lies between readings of two different clocks.
+    if (isRecovered && this.#hasSkew && atMs !== undefined) return
+    // A clock that is set back a little ends the open span early.
+    const slackMs = this.#hasSkew ? STAMP_VALID_MS : 0
+    const isRight =
+      span === undefined
+        ? atMs === undefined || !isRequired
+        : atMs !== undefined && span.earliestMs <= atMs && atMs <= span.latestMs + slackMs
+    if (!isRight)
+      this.#broken(
+        `revision ${revision} from ${atMs ?? 'before the upgrade'} is dated ${JSON.stringify(span)}`,
+      )
+  }
+}
