@@ -111,7 +111,7 @@ describe('hot keys', () => {
     const { hotKeys, hotPrefixes } = node.report()
     assert.deepEqual(named(hotKeys[0]!), ['flags:dark', 'hammer'])
     assert.ok(Math.abs(hotKeys[0]!.readsPerSecond - 10_000) < 1500, String(hotKeys[0]!.readsPerSecond))
-    assert.ok(hotKeys.slice(1).every(({ readsPerSecond }) => readsPerSecond <= 1))
+    assert.equal(hotKeys.length, 1)
     assert.deepEqual(
       hotPrefixes.map(({ key }) => text(key)),
       ['users/', 'flags:', 'pods/'],
@@ -145,7 +145,7 @@ describe('hot keys', () => {
 
   it('are forgotten after a few seconds', () => {
     const node = new Node()
-    node.get(node.connect('app'), 'a/b')
+    for (let i = 0; i < 5; i++) node.get(node.connect('app'), 'a/b')
     node.clock.pass(3000)
     assert.equal(node.report().hotKeys.length, 1)
     node.clock.pass(2000)
@@ -157,12 +157,43 @@ describe('hot keys', () => {
     const puts = Array.from({ length: 1000 }, (_, i) => ({ key: bytes(`bulk/${i}`), value: bytes('v') }))
     node.write(node.connect('loader'), { type: 'putMany', puts })
     const { hotKeys, hotPrefixes } = node.report()
-    assert.deepEqual([hotKeys[0]!.writesPerSecond, hotPrefixes[0]!.writesPerSecond], [1, 1000])
+    assert.deepEqual([hotKeys, hotPrefixes[0]!.writesPerSecond], [[], 1000])
+  })
+
+  it('exclude whatever is written, read, listed and deleted once, at any load', () => {
+    for (const count of [1, 10, 5000]) {
+      const node = new Node()
+      const app = node.connect('app')
+      const value = Buffer.alloc(1 << 20)
+      for (let i = 0; i < count; i++) {
+        node.write(app, { type: 'put', key: bytes(`${i}/k`), value })
+        node.get(app, `${i}/k`)
+        node.write(app, { type: 'delete', key: bytes(`other${i}/k`) })
+        node.read(app, rangeRead(`list${i}/`, `list${i}0`))
+      }
+      assert.deepEqual([node.report().hotKeys, node.report().hotPrefixes], [[], []])
+    }
+  })
+
+  it('include a single large list, and a key whose reads span both generations', () => {
+    const node = new Node()
+    const app = node.connect('app')
+    const page = { revision: 1, entries: EncodedEntries.of([Buffer.alloc(1 << 20)], 1) }
+    node.read(app, rangeRead('orders/', 'orders0'), page)
+    for (let i = 0; i < 6; i++) {
+      node.clock.pass(700)
+      node.get(app, 'flag')
+    }
+    const { hotKeys, hotPrefixes } = node.report()
+    assert.deepEqual(
+      [...hotKeys, ...hotPrefixes].map(({ key }) => text(key)),
+      ['flag', 'orders/'],
+    )
   })
 
   it('are truncated', () => {
     const node = new Node()
-    node.get(node.connect('app'), 'k'.repeat(5000))
+    for (let i = 0; i < 5; i++) node.get(node.connect('app'), 'k'.repeat(5000))
     const { key, truncated } = node.report().hotKeys[0]!
     assert.deepEqual([key.length, truncated], [256, true])
   })

@@ -19,6 +19,15 @@ const PROBE_KEY = '\0'
 const MIN_SAMPLES = 3
 
 /**
+ * The load that makes a key or prefix hot, in requests: one per second over both generations. On a quiet node, every
+ * request is a sample, and any key would otherwise be among the busiest.
+ */
+const MIN_LOAD = 5
+
+/** A list counts as two requests, plus one per this many bytes, so that even a single large one is shown. */
+const LIST_BYTES_PER_REQUEST = 16 * 1024
+
+/**
  * Picks requests at random gaps, which widen with the load: n requests in a generation yield about 4√n samples.
  * The gaps come from a fixed sequence, so that simulations are repeatable.
  */
@@ -100,12 +109,18 @@ export class HotKeys {
     this.rangeSampler.reset()
   }
 
-  /** Returns the tallies by latin1 key, and the time that they cover. A key may appear once per generation. */
+  /** Returns the hot tallies by latin1 key, and the time that they cover. A key may appear once per generation. */
   recent(kind: 'keys' | 'prefixes', now: number): { tallies: [string, Tally][]; seconds: number } {
     this.rotate(now)
-    const tallies = this.#generations
+    const reliable = this.#generations
       .flatMap((generation) => [...generation[kind].tallies])
       .filter(([, { samples, reads, writes }]) => samples >= Math.min(MIN_SAMPLES, reads + writes))
+    const loads = new Map<string, number>()
+    for (const [key, { reads, writes, lists, bytes }] of reliable) {
+      const listLoad = lists > 0 ? lists + bytes / LIST_BYTES_PER_REQUEST : 0
+      loads.set(key, (loads.get(key) ?? 0) + reads + writes + listLoad)
+    }
+    const tallies = reliable.filter(([key]) => loads.get(key)! >= MIN_LOAD)
     return { tallies, seconds: Math.max(1, (now - this.#generations.at(-1)!.startedAt) / 1000) }
   }
 }
