@@ -30,7 +30,7 @@ describe("the console's pages for operators", { skip: NO_BROWSER }, () => {
     const load = (async () => {
       while (isBusy) await Promise.all(Array.from({ length: 10 }, () => busy.get(`hot/${MARKUP}`)))
     })()
-    const rows = page.getByRole('table', { name: 'Connections' }).locator('tbody tr')
+    const rows = page.getByRole('table', { name: 'Clients' }).locator('tbody tr')
     const hotKeys = page.getByRole('table', { name: 'Hot keys' })
     try {
       await rows.first().getByText(MARKUP).waitFor()
@@ -54,6 +54,27 @@ describe("the console's pages for operators", { skip: NO_BROWSER }, () => {
     await page.getByRole('dialog').getByText(`balsa clients kill ${id}`).waitFor()
     await page.getByRole('dialog').getByRole('button', { name: 'Kill' }).click()
     await page.getByText(`Killed ${id}.`).waitFor()
+  })
+
+  it('shows a client as one row that expands to its connections, and no key that it wrote once', async () => {
+    await using tab = await openConsole(browser, cluster.addresses[0]!, 'clients')
+    const { page } = tab
+    await using app = new BalsaClient({ endpoints: cluster.addresses, name: 'many-sided' })
+    await app.mirror({ prefix: 'mirrored/' })
+    await app.lock('side')
+    await app.put('once/key', '1')
+    await app.status()
+    await page.getByLabel('Filter clients').fill('many-sided')
+    await page.getByText(/^1 of \d+ in the cluster/).waitFor()
+    await page.getByRole('button', { name: 'Pause' }).click()
+    const rows = page.getByRole('table', { name: 'Clients' }).locator('tbody tr')
+    assert.equal(await rows.count(), 1)
+    assert.equal(await page.getByRole('link', { name: 'once/' }).count(), 0)
+    await rows.getByRole('button', { name: /^\d+ connections/ }).click()
+    const count = parseInt(await rows.getByRole('button', { expanded: true }).innerText())
+    assert.equal(await rows.count(), 1 + count)
+    await rows.getByRole('button', { name: 'Kill' }).nth(1).waitFor()
+    await assertAccessible(page)
   })
 
   it("shows a lock's holder, its waiter and their leases", async () => {

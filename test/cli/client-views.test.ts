@@ -57,6 +57,28 @@ describe('the view of clients', () => {
     ])
   })
 
+  it('sums the connections with one IP address, user and name, except in JSON or on request', () => {
+    const parts = [1, 2, 3, 4].map((i) =>
+      client('app', { id: `n${i}-1`, address: `[::1]:${i}`, requestsPerSecond: i }),
+    )
+    const others = [
+      client('app'),
+      client('app', { address: '[::1]:5', user: 'eve' }),
+      client('db', { address: '[::1]:6' }),
+    ]
+    const split = reportOf([...others, ...parts], { hotKeys: [hot('flag', parts, {})] })
+    const view = clientsView(split, 'load', 9)
+    const lines = view.lines(200, NO_COLORS)
+    assert.match(lines[0]!, /^4 clients/)
+    assert.match(lines[3]!, /^n4-1 +app +- +\[::1\] +4 .* 10 .* reads flag$/)
+    const connections = [...parts.toReversed(), ...others].map((each) => each.address)
+    assert.deepEqual(
+      (view.json as ClientsReport).clients.map((each) => each.address),
+      connections,
+    )
+    assert.match(clientsView(split, 'load', 9, 'connection').lines(200, NO_COLORS)[0]!, /^7 connections/)
+  })
+
   it('sorts by each measure, and keeps its column on a narrow terminal', () => {
     const firstBy = (order: ClientOrder) =>
       clientsView(report, order, 1).lines(70, NO_COLORS).slice(2).join('\n')

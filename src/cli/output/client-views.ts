@@ -7,6 +7,7 @@ import type {
 } from '../../client/client-report.ts'
 import { formatBytes, formatCount, formatDuration } from '../../format.ts'
 import { formatMetric, loadAmong } from '../../health/activity.ts'
+import { type ClientGroup, groupConnections, groupOf, withoutPort } from '../../health/client-groups.ts'
 import { fitColumns, type FittedColumn } from './columns.ts'
 import { escapeField } from './escape.ts'
 import { type Colors, wrap } from './terminal.ts'
@@ -34,19 +35,29 @@ export const CLIENT_ORDERS = ['load', ...Object.keys(MEASURES)] as readonly Clie
 /** Below this width, addresses are shown without their ports. */
 const MIN_WIDTH_FOR_PORTS = 100
 
-/** The first `limit` clients in this order, with what each mostly does. */
-export function clientsView(report: ClientsReport, order: ClientOrder, limit: number): View {
+/** The first `limit` clients in this order, with what each mostly does. The JSON always lists connections. */
+export function clientsView(
+  report: ClientsReport,
+  order: ClientOrder,
+  limit: number,
+  unit: 'client' | 'connection' = 'client',
+): View {
   const { totalClients, missingNodes } = report
-  const clients = sortClients(report.clients, order)
+  const json = sortClients(report.clients, order)
     .slice(0, limit)
-    .map((client) => ({ ...client, mostly: mainActivity(client, report) }))
-  const json = clients.map(({ mostly, ...client }) => ({
-    ...client,
-    mostly: mostly ? { action: mostly.action, ...jsonKeyOf(mostly.hot), prefix: mostly.isPrefix } : null,
-  }))
+    .map((connection) => {
+      const mostly = mainActivity(groupOf([connection]), report)
+      return {
+        ...connection,
+        mostly: mostly ? { action: mostly.action, ...jsonKeyOf(mostly.hot), prefix: mostly.isPrefix } : null,
+      }
+    })
   return {
     json: { clients: json, totalClients, missingNodes },
     lines(width, paint) {
+      const all =
+        unit === 'client' ? groupConnections(report.clients) : report.clients.map((each) => groupOf([each]))
+      const clients = sortClients(all, order).slice(0, limit)
       const { text, number } = columnsFor(clients)
       const rankFor = (measure: ClientOrder, rank: number) => (order === measure ? 0 : rank)
       const columns = [
@@ -54,6 +65,9 @@ export function clientsView(report: ClientsReport, order: ClientOrder, limit: nu
         text('name', ({ name }) => name, 0, 18),
         ...(clients.some(({ user }) => user) ? [text('user', ({ user }) => user, 2, 10)] : []),
         text('address', ({ address }) => formatAddress(address, width), 2),
+        ...(clients.some(({ connections }) => connections.length > 1)
+          ? [number('conns', ({ connections }) => formatCount(connections.length), 3)]
+          : []),
         text('api', ({ api }) => api, 6),
         number('age', ({ ageMs, closed }) => (closed ? '' : formatAge(ageMs)), 6),
         number('watches', ({ watches }) => formatCount(watches), rankFor('watches', 5)),
@@ -65,17 +79,20 @@ export function clientsView(report: ClientsReport, order: ClientOrder, limit: nu
         number('in/s', ({ bytesInPerSecond }) => formatBytes(bytesInPerSecond), rankFor('bytes', 4)),
         number('out/s', ({ bytesOutPerSecond }) => formatBytes(bytesOutPerSecond), rankFor('bytes', 3)),
         number('cost', (client) => formatMetric('millicores', client.costMicrosPerSecond / 1000), 0),
-        text('mostly', (client) => describeActivity(client, client.mostly), 1, 20),
+        text('mostly', (client) => describeActivity(client, mainActivity(client, report)), 1, 20),
       ]
-      const count = `${formatCount(totalClients)} ${totalClients === 1 ? 'client' : 'clients'}`
-      const shown = clients.length < totalClients ? `Top ${formatCount(clients.length)} of ${count}` : count
+      const total = all.length + totalClients - report.clients.length
+      // The connections that the report leaves out may belong to any client.
+      const bound = unit === 'client' && total > all.length ? 'up to ' : ''
+      const count = `${bound}${formatCount(total)} ${unit}${total === 1 ? '' : 's'}`
+      const shown = clients.length < total ? `Top ${formatCount(clients.length)} of ${count}` : count
       const summary = `${shown}, by ${order}. Cost is the share of one node's time.`
       return page(report, clients.length > 0 ? summary : 'No clients.', columns, width, paint)
     },
   }
 }
 
-function sortClients(clients: readonly ClientInfo[], order: ClientOrder): ClientInfo[] {
+function sortClients<Client extends ClientInfo>(clients: readonly Client[], order: ClientOrder): Client[] {
   const { bytes } = MEASURES
   const load = loadAmong(clients)
   const measure = order === 'load' ? load : MEASURES[order]
@@ -89,25 +106,28 @@ interface Activity {
 }
 
 /** The hot key, or else the hot prefix, that receives at least half of a client's requests. */
-function mainActivity(client: ClientInfo, { hotKeys, hotPrefixes }: ClientsReport): Activity | undefined {
+function mainActivity(client: ClientGroup, { hotKeys, hotPrefixes }: ClientsReport): Activity | undefined {
+  const ids = new Set(client.connections.map(({ id }) => id))
   for (const candidates of [hotKeys, hotPrefixes]) {
     const [top] = candidates
-      .flatMap((hot) => hot.clients.filter(({ id }) => id === client.id).map((part) => ({ hot, part })))
-      .sort((a, b) => b.part.requestsPerSecond - a.part.requestsPerSecond)
-    if (top !== undefined && top.part.requestsPerSecond >= client.requestsPerSecond / 2)
-      return { action: actionOf(top.part), hot: top.hot, isPrefix: candidates === hotPrefixes }
+      .map((hot) => ({ hot, parts: hot.clients.filter(({ id }) => ids.has(id)) }))
+      .filter(({ parts }) => parts.length > 0)
+      .sort((a, b) => requestsOf(b.parts) - requestsOf(a.parts))
+    if (top !== undefined && requestsOf(top.parts) >= client.requestsPerSecond / 2)
+      return { action: actionOf(top.parts), hot: top.hot, isPrefix: candidates === hotPrefixes }
   }
   return undefined
 }
 
 /** Only the first page of a list counts as one, so a list outweighs the reads that come with it. */
-function actionOf({
-  requestsPerSecond,
-  writesPerSecond = 0,
-  listsPerSecond = 0,
-}: HotKeyClient): Activity['action'] {
-  if (writesPerSecond >= requestsPerSecond / 2) return 'writes'
-  return listsPerSecond > 0 ? 'lists' : 'reads'
+function actionOf(parts: readonly HotKeyClient[]): Activity['action'] {
+  const writes = parts.reduce((sum, { writesPerSecond = 0 }) => sum + writesPerSecond, 0)
+  if (writes >= requestsOf(parts) / 2) return 'writes'
+  return parts.some(({ listsPerSecond = 0 }) => listsPerSecond > 0) ? 'lists' : 'reads'
+}
+
+function requestsOf(parts: readonly HotKeyClient[]): number {
+  return parts.reduce((sum, { requestsPerSecond }) => sum + requestsPerSecond, 0)
 }
 
 function describeActivity({ requestsPerSecond, watches }: ClientInfo, mostly: Activity | undefined): string {
@@ -228,7 +248,7 @@ function jsonKeyOf({ key, truncated }: ReportedKey): object {
 }
 
 function formatAddress(address: string, width: number): string {
-  return width < MIN_WIDTH_FOR_PORTS ? address.replace(/^(\[.*\]|[^:]*):\d+$/, '$1') : address
+  return width < MIN_WIDTH_FOR_PORTS ? withoutPort(address) : address
 }
 
 function formatAge(ms: number): string {

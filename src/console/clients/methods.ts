@@ -1,6 +1,7 @@
 import { InvalidArgumentError } from '../../errors.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 import { loadAmong } from '../../health/activity.ts'
+import { groupConnections } from '../../health/client-groups.ts'
 import type { ClientInfo } from '../../wire/clients.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { ConsoleDeps, Methods, Unchecked } from '../method.ts'
@@ -8,6 +9,11 @@ import { type ClientsApi, type ClientsQuery, LOAD_COLUMNS, MAX_CLIENT_ROWS, OTHE
 
 /** The number of clients to fetch when the wanted ones need not be among the busiest. */
 const MAX_SEARCHED_CLIENTS = 10_000
+
+/** Even a short list is chosen from this many connections, so that its sums include the idle ones. */
+const MIN_FETCHED = 1000
+
+const MAX_CONNECTIONS_PER_ROW = 20
 
 const MAX_FILTER_LENGTH = 1000
 
@@ -28,21 +34,28 @@ export function clientMethods({
       const wantsBusiest = isRanked && !reverse && words.length === 0
       // The directory divides its limit among the load columns.
       const report = await directory.report(
-        { limit: wantsBusiest ? limit * LOAD_COLUMNS.length : MAX_SEARCHED_CLIENTS },
+        { limit: wantsBusiest ? Math.max(MIN_FETCHED, limit * LOAD_COLUMNS.length) : MAX_SEARCHED_CLIENTS },
         caller.user,
       )
       const direction = isLoad === reverse ? 1 : -1
       const valueOf = sort === 'load' ? loadAmong(report.clients) : (client: ClientInfo) => client[sort]
-      const matching = report.clients
-        .filter((client) => words.every((word) => matches(client, word)))
+      const all = groupConnections(report.clients)
+      const total = all.length + report.totalClients - report.clients.length
+      const isMatch = (connection: ClientInfo): boolean => words.every((word) => matches(connection, word))
+      const matching = (words.length === 0 ? all : groupConnections(report.clients.filter(isMatch)))
         // The id keeps idle clients from changing places on every refresh.
         .sort((a, b) => direction * compare(valueOf(a), valueOf(b)) || compare(a.id, b.id))
       const { accessControl } = replica
       const seesAll = accessControl.refusalOf(caller.user, ADMIN_ONLY) === undefined
       return {
-        clients: matching.slice(0, limit),
-        matching: words.length === 0 ? report.totalClients : matching.length,
-        total: report.totalClients,
+        clients: matching.slice(0, limit).map(({ connections, ...client }) => ({
+          ...client,
+          connections: connections.slice(0, MAX_CONNECTIONS_PER_ROW),
+          connectionCount: connections.length,
+        })),
+        matching: words.length === 0 ? total : matching.length,
+        total,
+        isPartial: total > all.length,
         hotKeys: report.hotKeys.map(withKeyString),
         hotPrefixes: report.hotPrefixes.map(withKeyString),
         slowRequests: report.slowRequests.map(withKeyString),

@@ -1,4 +1,5 @@
-import type { ClientInfo, HotKey, MissingNode, SlowRequest } from '../../wire/clients.ts'
+import type { ClientGroup } from '../../health/client-groups.ts'
+import type { HotKey, MissingNode, SlowRequest } from '../../wire/clients.ts'
 import type { Bytes } from '../keys/types.ts'
 
 export interface ClientsApi {
@@ -36,15 +37,19 @@ export interface ClientsQuery {
   readonly limit: number
 }
 
+/** A client with its busiest connections, out of `connectionCount`. */
+export type ClientRow = ClientGroup & { readonly connectionCount: number }
 export type HotKeyRow = Omit<HotKey, 'key'> & { readonly key: Bytes }
 export type SlowRequestRow = Omit<SlowRequest, 'key'> & { readonly key: Bytes }
 
 /** What the caller may see of the cluster's clients. */
 export interface ClientsView {
-  readonly clients: readonly ClientInfo[]
+  readonly clients: readonly ClientRow[]
   /** The number of clients that pass the filter. */
   readonly matching: number
   readonly total: number
+  /** True if some idle connections were not fetched. `total` counts each of them as a client. */
+  readonly isPartial: boolean
   readonly hotKeys: readonly HotKeyRow[]
   readonly hotPrefixes: readonly HotKeyRow[]
   readonly slowRequests: readonly SlowRequestRow[]

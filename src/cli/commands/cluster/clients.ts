@@ -24,6 +24,7 @@ const MAX_LIMIT = 10_000
 interface Flags {
   readonly sort: ClientOrder
   readonly limit?: number
+  readonly connections?: true
   readonly wide?: true
 }
 
@@ -31,7 +32,7 @@ interface Flags {
 export function addClients(program: Command, invocation: Invocation): void {
   const clients = program
     .command('clients')
-    .description('show who is using the cluster; lists the connections to all nodes, busiest first')
+    .description('show who is using the cluster; lists the clients of all nodes, busiest first')
     .addOption(
       new Option('--sort <by>', 'sort order; load is the larger share of the total cost or of all requests')
         .choices(CLIENT_ORDERS)
@@ -42,6 +43,7 @@ export function addClients(program: Command, invocation: Invocation): void {
       `maximum number of rows (default: ${DEFAULT_ROWS}, or ${MIN_FETCHED} with --json)`,
       integerParser(1, MAX_LIMIT),
     )
+    .option('--connections', 'show one row per connection instead of per client, as --json does')
     .option('--wide', 'show all columns in full, even if they do not fit the terminal')
   const limitOf = ({ options }: Call) =>
     clients.opts<Flags>().limit ?? (options.json ? MIN_FETCHED : DEFAULT_ROWS)
@@ -51,10 +53,10 @@ export function addClients(program: Command, invocation: Invocation): void {
     await printTable(call, view.json, view.lines(width, createColors(context)).join('\n'))
     return ExitCode.Ok
   }
-  clients.action(({ sort }: Flags) =>
+  clients.action(({ sort, connections }: Flags) =>
     withClient(clients, invocation, async (call) => {
       const report = await fetchClientsReport(Math.max(limitOf(call), MIN_FETCHED), call.options)
-      return show(call, clientsView(report, sort, limitOf(call)))
+      return show(call, clientsView(report, sort, limitOf(call), connections ? 'connection' : 'client'))
     }),
   )
   clients

@@ -9,6 +9,7 @@ import { MoreRows, ROW_STEPS, useLiveList } from '../live-list.tsx'
 import type { PageProps } from '../route.ts'
 import { type Column, Table, Untrusted } from '../table.tsx'
 import { HotKeys, SlowRequests } from './requests.tsx'
+import { ClientName, type Row, useRows } from './rows.tsx'
 
 /** Together with the nodes' own averaging, this shows a new culprit within five seconds. */
 const POLL_MS = 1000
@@ -25,8 +26,9 @@ export function ClientsPage({ session }: PageProps) {
   const [message, setMessage] = useState('')
   const search = useRef<HTMLInputElement>(null)
   const { data, error, resume, pauseButton } = useLiveList('clients', { filter, ...order, limit }, POLL_MS)
+  const rows = useRows(data?.clients ?? [])
 
-  const sortBy = (sort: ClientColumn): NonNullable<Column<ClientInfo>['sort']> => {
+  const sortBy = (sort: ClientColumn): NonNullable<Column<Row>['sort']> => {
     const isDescending = LOAD_COLUMNS.some((column) => column === sort) !== order.reverse
     return {
       order: sort !== order.sort ? undefined : isDescending ? 'descending' : 'ascending',
@@ -37,18 +39,18 @@ export function ClientsPage({ session }: PageProps) {
     title: string,
     field: (typeof LOAD_COLUMNS)[number],
     format = formatCount,
-  ): Column<ClientInfo> => ({
+  ): Column<Row> => ({
     title,
     kind: 'number',
     sort: sortBy(field),
     cell: (client) => format(client[field]),
   })
-  const user: Column<ClientInfo> = {
+  const user: Column<Row> = {
     title: 'User',
     sort: sortBy('user'),
     cell: (client) => <Untrusted text={client.user || '-'} />,
   }
-  const columns: Column<ClientInfo>[] = [
+  const columns: Column<Row>[] = [
     { title: 'Client', kind: 'main', sort: sortBy('name'), cell: (client) => <ClientName client={client} /> },
     ...(session.access === 'open' ? [] : [user]),
     { title: 'Node', sort: sortBy('node'), cell: ({ node }) => node },
@@ -73,7 +75,8 @@ export function ClientsPage({ session }: PageProps) {
       title: 'Action',
       kind: 'action',
       cell: (client) =>
-        !client.closed && (
+        !client.closed &&
+        !client.group && (
           <button aria-label={`Kill ${client.id}`} onClick={() => setVictim(client)}>
             Kill…
           </button>
@@ -112,17 +115,18 @@ export function ClientsPage({ session }: PageProps) {
         <>
           <section class="card">
             <header>
-              <h2>Connections</h2>
+              <h2>Connected clients</h2>
               <span class="muted">
                 {filter.trim() !== '' && `${formatCount(data.matching)} of `}
+                {data.isPartial && 'up to '}
                 {formatCount(data.total)} {data.seesAll ? 'in the cluster' : 'with your user name'}
               </span>
             </header>
             <Table
-              label="Connections"
+              label="Clients"
               columns={columns}
-              rows={data.clients}
-              keyOf={({ id }) => id}
+              rows={rows}
+              keyOf={({ key }) => key}
               empty={data.total === 0 ? 'No clients are connected.' : 'No client matches the filter.'}
             />
             <MoreRows {...{ limit, setLimit }} total={data.matching} />
@@ -143,27 +147,6 @@ export function ClientsPage({ session }: PageProps) {
         />
       )}
     </div>
-  )
-}
-
-function ClientName({ client: { id, name, address, api, closed } }: { readonly client: ClientInfo }) {
-  return (
-    <>
-      <strong title={name}>
-        <Untrusted
-          text={api === 'console' && name.startsWith('Mozilla/') ? 'web browser' : name || 'unnamed'}
-        />
-      </strong>{' '}
-      {closed && (
-        <span class="badge" title="The sum of this client's recently closed connections">
-          closed
-        </span>
-      )}
-      <small>
-        <Untrusted text={address} /> · {id}
-        {api !== 'other' && ` · ${api}`}
-      </small>
-    </>
   )
 }
 
