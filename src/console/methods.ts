@@ -1,6 +1,7 @@
 import { clientMethods } from './clients/methods.ts'
 import { clusterMethods } from './cluster/methods.ts'
 import { jobMethods } from './jobs/methods.ts'
+import { keyChangeMethods } from './keys/change-methods.ts'
 import { keyReadMethods } from './keys/read-methods.ts'
 import { keyWriteMethods } from './keys/write-methods.ts'
 import { lockMethods } from './locks/methods.ts'
@@ -20,6 +21,9 @@ export const CLASSES: Readonly<Record<keyof Api, CallClass>> = Object.freeze({
   listKeys: 'read',
   searchKeys: 'read',
   measureKeys: 'read',
+  previewKeys: 'read',
+  changePeriod: 'read',
+  changedKeys: 'read',
   readKey: 'read',
   keyHistory: 'read',
   keyChange: 'read',
@@ -41,6 +45,7 @@ export function consoleMethods(deps: ConsoleDeps): Methods {
     ...sessionMethods(deps),
     ...clusterMethods(deps),
     ...keyReadMethods(deps),
+    ...keyChangeMethods(deps),
     ...keyWriteMethods(deps),
     ...clientMethods(deps),
     ...lockMethods(deps),

@@ -94,7 +94,7 @@ describe('the Keys page', { skip: NO_BROWSER }, () => {
     await press(page, 'Delete…')
     await press(page, 'Delete')
     await page.getByText('Version 2').waitFor({ state: 'detached' })
-    await press(page, `rev ${revision} created`)
+    await page.getByRole('button', { name: `rev ${revision} created` }).click()
     await press(page, `Restore rev ${revision}…`)
     await press(page, 'Save')
     await see(page, 'Saved at revision')

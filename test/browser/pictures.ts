@@ -17,10 +17,24 @@ const endpoints = [...cluster.addresses.values()]
 await using client = new BalsaClient({ endpoints, name: 'checkout', timeoutMs: 30_000 })
 
 await fill()
-await take('keys', `keys?prefix=shop/&key=${KEY}`, (page) => page.getByText('currency').waitFor())
+await take('keys', `keys?prefix=shop/&key=${KEY}`, (page) => page.getByText('currency').nth(1).waitFor())
 await take('history', `keys?prefix=shop/&key=${KEY}&view=history`, async (page) => {
   await page.emulateMedia({ colorScheme: 'dark' })
   await page.locator('ins').first().waitFor()
+})
+await take('changes', 'keys?prefix=shop/', async (page) => {
+  // Changes in the two seconds before a time may be included.
+  await setTimeout(3000)
+  const since = new Date().toTimeString().slice(0, 8)
+  await client.put('shop/banner', 'Free delivery forever')
+  await client.delete('shop/flags/3')
+  await client.put('shop/discount', '90')
+  // Give a follower time to apply them.
+  await page.getByText('discount').waitFor()
+  await page.getByRole('button', { name: 'Changes' }).click()
+  await page.getByLabel('Changes since').fill(since)
+  await page.keyboard.press('Enter')
+  await page.getByText(/^3 keys changed/).waitFor()
 })
 await take('cluster', 'cluster', load)
 await take('clients', 'clients', async (page) => {

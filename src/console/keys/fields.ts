@@ -4,9 +4,11 @@ import { WireError } from '../../wire/protobuf.ts'
 import { keyString } from '../../wire/transaction.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { type UsageReport, usageReport } from '../../wire/usage.ts'
-import { type KeyState, type KeyValue, MAX_TTL_MS, type Sizes } from './types.ts'
+import { type KeyState, type KeyValue, MAX_TTL_MS, PAGE_ROWS, type Preview, type Sizes } from './types.ts'
 
 // Converts between the console's JSON fields and the store's types. An invalid field throws InvalidArgumentError.
+
+const PREVIEW_BYTES = 120
 
 /** Parses a field of type `Bytes`. */
 export function parseBytes<Request>(request: Request, name: keyof Request & string): Buffer {
@@ -26,6 +28,18 @@ export function parseRevision<Request>(request: Request, name: keyof Request & s
   const field = request[name]
   if (typeof field === 'number' && Number.isSafeInteger(field) && field >= min) return field
   throw new InvalidArgumentError(`"${name}" must be a revision: an integer of at least ${min}`)
+}
+
+export function parseCount<Request>(request: Request, name: keyof Request & string): number {
+  const field = request[name]
+  if (typeof field === 'number' && Number.isSafeInteger(field) && field >= 0) return field
+  throw new InvalidArgumentError(`"${name}" must be an integer of at least 0`)
+}
+
+export function parseKeys({ keys }: { readonly keys?: unknown }): Buffer[] {
+  if (Array.isArray(keys) && keys.length <= PAGE_ROWS)
+    return keys.map((key: unknown) => parseKey({ key }, 'key'))
+  throw new InvalidArgumentError(`"keys" must be a list of at most ${PAGE_ROWS} keys`)
 }
 
 export function parseValue({ base64 }: { readonly base64?: unknown }): Buffer {
@@ -73,6 +87,10 @@ export function keyValueOf(entry: KeyEntry | undefined): KeyValue | undefined {
   if (entry === undefined || entry.version === 0) return undefined
   const { buffer, byteOffset, length } = entry.value
   return { ...stateOf(entry), base64: Buffer.from(buffer, byteOffset, length).toString('base64') }
+}
+
+export function previewOf(value: Uint8Array): Preview {
+  return { start: keyString(value.subarray(0, PREVIEW_BYTES)), size: value.length }
 }
 
 /** Converts a finished usage report. */

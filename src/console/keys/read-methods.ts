@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer'
+import { nextTurn } from '../../clock.ts'
 import { CompactedError } from '../../errors.ts'
 import { rangeOf } from '../../kv/access/permissions.ts'
 import { readUsage } from '../../api/balsa/inspection.ts'
@@ -13,6 +14,8 @@ import type { ConsoleCaller, ConsoleDeps, Methods } from '../method.ts'
 import {
   parseBytes,
   parseKey,
+  parseKeys,
+  previewOf,
   keyValueOf,
   parseLeaseIds,
   parseResume,
@@ -20,9 +23,10 @@ import {
   sizesOf,
   stateOf,
 } from './fields.ts'
-import { readableKeys } from './readable.ts'
+import { readableKeys, TURN_BYTES } from './readable.ts'
 import { ConsoleStore, prefixRange } from './store.ts'
-import { type Folder, type KeyState, PAGE_ROWS, type QuotaState } from './types.ts'
+import { timesOf } from './times.ts'
+import { type Folder, type KeyState, PAGE_ROWS, type Preview, type QuotaState } from './types.ts'
 
 const [SLASH, COLON] = [0x2f, 0x3a]
 
@@ -31,6 +35,9 @@ const [SLASH, COLON] = [0x2f, 0x3a]
  */
 const MAX_SEARCH_BATCHES = 100
 
+/** A value can only be read whole, so a call for previews ends after this many bytes of values. */
+const MAX_PREVIEWED_BYTES = 2 * 1024 * 1024
+
 /**
  * Returns the methods that read keys. They read this node's applied state, which puts no load on the leader and still
  * works without a majority, when an operator needs it most. Only sizes and lease times need a leader.
@@ -38,18 +45,25 @@ const MAX_SEARCH_BATCHES = 100
 export function keyReadMethods(
   deps: ConsoleDeps,
 ): Methods<
-  'listKeys' | 'searchKeys' | 'measureKeys' | 'readKey' | 'keyHistory' | 'keyChange' | 'leaseTimes'
+  | 'listKeys'
+  | 'searchKeys'
+  | 'measureKeys'
+  | 'previewKeys'
+  | 'readKey'
+  | 'keyHistory'
+  | 'keyChange'
+  | 'leaseTimes'
 > {
-  const { router, replica, config } = deps
+  const { router, replica, config, clock } = deps
   const store = new ConsoleStore(router, 'stale')
   const { isAllowed, readable, batches } = readableKeys(deps, store)
 
   /**
-   * Reads keys, without values, from a range that the caller may read. Queries the index directly if possible.
+   * Reads keys, by default without values, from a range that the caller may read. Queries the index directly if possible.
    * Otherwise, an open tab would show up in the metrics as one read per second for each folder.
    */
   async function readIndex(caller: ConsoleCaller, fields: KeyRange & Partial<RangeQuery>) {
-    const query = { ...WHOLE_RANGE, ...fields, keysOnly: true }
+    const query = { ...WHOLE_RANGE, keysOnly: true, ...fields }
     const { machine } = replica
     const found = machine.isBusy ? undefined : machine.readRange(query, 0, config.maxRequestBytes).advance(0)
     if (found === undefined) return store.range(caller, query)
@@ -178,12 +192,28 @@ export function keyReadMethods(
       return { applied, resume: Buffer.from(usageReport.encode(report)).toString('base64') }
     },
 
+    async previewKeys(request, caller) {
+      const previews: (Preview | null)[] = []
+      let bytes = 0
+      for (const key of parseKeys(request)) {
+        const query = { ...rangeOf(key), keysOnly: false }
+        const [entry] = isAllowed(caller, 'read', query) ? (await readIndex(caller, query)).entries : []
+        previews.push(entry ? previewOf(entry.value) : null)
+        bytes += entry?.value.length ?? 0
+        if (bytes >= MAX_PREVIEWED_BYTES) break
+        if (bytes >= TURN_BYTES) await nextTurn(clock)
+      }
+      return previews
+    },
+
     async readKey(request, caller) {
       const range = rangeOf(parseKey(request, 'key'))
       const minModRevision = parseRevision(request, 'seen') + 1
       const { entries, count } = await store.range(caller, { ...range, minModRevision, total: true })
       const entry = count === 0 ? undefined : (keyValueOf(entries[0]) ?? 'unchanged')
-      return { entry, mayWrite: isAllowed(caller, 'write', range) }
+      const times =
+        entries[0] && timesOf(replica.machine, [entries[0].createRevision, entries[0].modRevision])
+      return { entry, times, mayWrite: isAllowed(caller, 'write', range) }
     },
 
     async keyHistory(request, caller) {
@@ -194,7 +224,14 @@ export function keyReadMethods(
         parseRevision(request, 'until'),
         query,
       )
-      return { changes: entries.map(stateOf), more, compactedRevision: replica.machine.compactedRevision }
+      const { machine } = replica
+      const revisions = entries.map(({ modRevision }) => modRevision)
+      return {
+        changes: entries.map(stateOf),
+        times: timesOf(machine, revisions),
+        more,
+        compactedRevision: machine.compactedRevision,
+      }
     },
 
     async keyChange(request, caller) {

@@ -8,6 +8,9 @@ import { type ConsoleStore, prefixRange } from './store.ts'
 /** The number of keys that a search reads before yielding to the event loop. */
 const SEARCH_BATCH_KEYS = 500
 
+/** The bytes of values or history that are read before yielding to the event loop. */
+export const TURN_BYTES = 256 * 1024
+
 /** Returns the functions that confine a listing to the keys that its caller may read. */
 export function readableKeys({ replica, clock }: ConsoleDeps, store: ConsoleStore) {
   function isAllowed({ user }: ConsoleCaller, access: 'read' | 'write', range: KeyRange): boolean {

@@ -15,6 +15,48 @@ export interface KeyValue extends KeyState {
   readonly base64: string
 }
 
+/** The first bytes of a value, and its full size. */
+export interface Preview {
+  readonly start: Bytes
+  readonly size: number
+}
+
+/** The time of a revision, in Unix milliseconds. */
+export interface Time {
+  readonly ms: number
+  /** Set if the time is approximate: the revision was written between `ms` and this. */
+  readonly latestMs?: number | undefined
+}
+
+/** Times by revision. Unknown ones are missing. */
+export type Times = Readonly<Record<number, Time>>
+
+/** A range of revisions, including both ends. For the flags, see `PointInTime`. */
+export interface ChangePeriod {
+  readonly from: number
+  readonly until: number
+  readonly isApproximate?: boolean | undefined
+  readonly isAmbiguous?: boolean | undefined
+}
+
+/** The reason that the changes since a time cannot be listed, and the earliest time for which they can. */
+export interface MissingPeriod {
+  readonly missing: 'compacted' | 'unknown'
+  readonly earliestMs?: number | undefined
+}
+
+/** The net effect of `count` changes to a key. A side is omitted if the key did not exist. */
+export interface ChangedKey {
+  readonly key: Bytes
+  readonly count: number
+  readonly firstRevision: number
+  readonly lastRevision: number
+  /** The time of the last change, if known. */
+  readonly time?: Time | undefined
+  readonly before?: Preview | undefined
+  readonly after?: Preview | undefined
+}
+
 /** A group of keys that share a prefix ending in a slash or a colon. */
 export interface Folder {
   readonly key: Bytes
@@ -94,14 +136,29 @@ export interface KeysApi {
     resume?: string
     applied: number
   }
-  /** Omits the value if the key has not changed since `seen`. */
+  /** Reads a limited number of bytes, so it may cover only the first keys. Null for a missing or unreadable key. */
+  previewKeys(request: { keys: Bytes[] }): (Preview | null)[]
+  /** Finds the revisions since a time or, without one, all that are retained. */
+  changePeriod(request: { sinceMs?: number | undefined }): ChangePeriod | MissingPeriod
+  /**
+   * Reads a limited part of the history, after the first `skip` changes of revision `from`. `next` may be set even if
+   * there are no rows, and a key may appear again in later responses.
+   */
+  changedKeys(request: { prefix: Bytes; from: number; skip: number; until: number }): {
+    rows: ChangedKey[]
+    next?: { from: number; skip: number } | undefined
+    isRestricted: boolean
+  }
+  /** Omits the value and the times if the key has not changed since `seen`. */
   readKey(request: { key: Bytes; seen: number }): {
     entry?: KeyValue | 'unchanged' | undefined
+    times?: Times | undefined
     mayWrite: boolean
   }
   /** Lists changes backward from revision `until`, or from the newest if it is 0. */
   keyHistory(request: { key: Bytes; until: number }): {
     changes: KeyState[]
+    times: Times
     more: boolean
     compactedRevision: number
   }

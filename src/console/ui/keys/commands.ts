@@ -1,4 +1,4 @@
-import type { Bytes, KeyState } from '../../keys/types.ts'
+import type { Bytes, ChangePeriod, KeyState } from '../../keys/types.ts'
 import { hexOf, INVISIBLE, utf8Of } from './bytes.ts'
 
 // The POSIX shell commands that are equivalent to the buttons.
@@ -47,6 +47,22 @@ export function deleteTreeCommand(prefix: Bytes): EquivalentCommand {
 /** Copies all keys with a prefix. */
 export function copyTreeCommand(prefix: Bytes, to: Bytes): EquivalentCommand {
   return { line: command('copy', prefix, to) }
+}
+
+/** Lists the changes under a prefix since a time, or from a revision on. */
+export function changesCommand(prefix: Bytes, start: string | number): EquivalentCommand {
+  const option = typeof start === 'number' ? `--from-revision ${start}` : `--since ${shellQuote(start)}`
+  return { line: changesLine(option, prefix) }
+}
+
+/** Reverts the changes under a prefix in a period. */
+export function undoCommand(prefix: Bytes, { from, until }: ChangePeriod): EquivalentCommand {
+  const options = `--from-revision ${from} --to-revision ${until} --undo`
+  return { line: `${changesLine(options, prefix)} | balsa import` }
+}
+
+function changesLine(options: string, prefix: Bytes): string {
+  return prefix === '' ? `balsa changes ${options}` : command(`changes ${options}`, prefix)
 }
 
 function transaction({ key, modRevision }: KeyState, step: object): EquivalentCommand {

@@ -6,6 +6,7 @@ import { escapeKey } from './bytes.ts'
 import { Diff } from './diff.tsx'
 import { POLL_MS } from './live.ts'
 import { ToggleGroup, Value } from './value.tsx'
+import { When } from './when.tsx'
 
 interface HistoryProps {
   readonly name: Bytes
@@ -19,7 +20,7 @@ interface HistoryProps {
 export function History(props: HistoryProps) {
   const [pages, setPages] = useState([0])
   const { data, error } = useCall('keyHistory', { key: props.name, until: pages.at(-1)! }, POLL_MS)
-  const { changes = [], more = false, compactedRevision = 0 } = data ?? {}
+  const { changes = [], times = {}, more = false, compactedRevision = 0 } = data ?? {}
   const [selected, setSelected] = useState<number>()
   // Keep the selection when newer changes arrive, since the user may be reading it.
   useLayoutEffect(() => setSelected((before) => before ?? changes[0]?.modRevision), [data])
@@ -39,6 +40,9 @@ export function History(props: HistoryProps) {
                       ? 'current'
                       : (['deleted', 'created'][version] ?? 'changed')}
                   </span>
+                  <small class="muted">
+                    <When time={times[modRevision]} />
+                  </small>
                 </button>
               </li>
             ))}

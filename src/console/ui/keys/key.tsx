@@ -10,6 +10,7 @@ import { Name } from './name.tsx'
 import { linkTo, type UrlState } from './url-state.ts'
 import { Value } from './value.tsx'
 import { timeLeft } from './labels.ts'
+import { When } from './when.tsx'
 
 /** A key's current value or its history. Every change goes through a dialog. */
 export function KeyView({
@@ -52,8 +53,9 @@ export function KeyView({
       <ErrorNotice error={error} />
       {entry && (
         <p class="muted">
-          Version {entry.version} · changed at revision {entry.modRevision} · created at{' '}
-          {entry.createRevision}
+          Version {entry.version} · changed <When time={shown.times[entry.modRevision]} /> (rev{' '}
+          {entry.modRevision}) · created <When time={shown.times[entry.createRevision]} /> (rev{' '}
+          {entry.createRevision})
           {entry.lease && (
             <>
               {' '}

@@ -1,6 +1,15 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { ResponseOf } from '../../api.ts'
-import { type Bytes, type KeyPage, type KeyValue, PAGE_ROWS, type Sizes } from '../../keys/types.ts'
+import {
+  type Bytes,
+  type KeyPage,
+  type KeyState,
+  type KeyValue,
+  PAGE_ROWS,
+  type Preview,
+  type Sizes,
+  type Times,
+} from '../../keys/types.ts'
 import { call, nextPoll, pause } from '../calls.ts'
 
 // Polling that `useCall` cannot handle, because each request depends on the previous response.
@@ -105,6 +114,26 @@ export function useKeyPage(prefix: Bytes, part: Bytes, from: Bytes, writes: numb
   )
 }
 
+/** Fetches the start of each key's value, and again only when the key has changed. */
+export function usePreviews(rows: readonly KeyState[]): (key: Bytes) => Preview | undefined {
+  const cache = useRef(new Map<Bytes, { revision: number; preview: Preview | null }>()).current
+  const revisionOf = ({ key }: KeyState): number => cache.get(key)?.revision ?? 0
+  useLive<undefined>([rows], 0, async (show) => {
+    for (const key of cache.keys()) if (!rows.some((row) => row.key === key)) cache.delete(key)
+    // Oldest first, so that large values that keep changing do not starve the others.
+    const outdated = rows
+      .filter((row) => revisionOf(row) !== row.modRevision)
+      .sort((a, b) => revisionOf(a) - revisionOf(b))
+    if (outdated.length === 0) return
+    // Never aborted: on a slow network, the rows may change faster than responses arrive.
+    const previews = await call('previewKeys', { keys: outdated.map(({ key }) => key) })
+    for (const [at, preview] of previews.entries())
+      cache.set(outdated[at]!.key, { revision: outdated[at]!.modRevision, preview })
+    show(undefined)
+  })
+  return (key) => cache.get(key)?.preview ?? undefined
+}
+
 interface Measurement {
   readonly sizes: Sizes
   readonly applied: number
@@ -153,12 +182,16 @@ function isDue({ startedAt, sizes, writes }: Measurement, currentWrites: number)
 
 /** Polls a key. Its value is sent only when it has changed. */
 export function useKey(key: Bytes, writes: number) {
-  return useLive<{ entry: KeyValue | undefined; mayWrite: boolean }>(
+  return useLive<{ entry: KeyValue | undefined; times: Times; mayWrite: boolean }>(
     [key],
     writes,
     async (show, signal, last) => {
-      const { entry, mayWrite } = await call('readKey', { key, seen: last?.entry?.modRevision ?? 0 }, signal)
-      show({ entry: entry === 'unchanged' ? last?.entry : entry, mayWrite })
+      const {
+        entry,
+        times = last?.times ?? {},
+        mayWrite,
+      } = await call('readKey', { key, seen: last?.entry?.modRevision ?? 0 }, signal)
+      show({ entry: entry === 'unchanged' ? last?.entry : entry, times, mayWrite })
     },
   )
 }

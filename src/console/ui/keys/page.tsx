@@ -2,6 +2,7 @@ import './keys.css'
 import { useLayoutEffect, useState } from 'preact/hooks'
 import type { PageProps } from '../route.ts'
 import { unescapeKey, escapeKey } from './bytes.ts'
+import { Changes } from './changes.tsx'
 import { Editor } from './editor.tsx'
 import { KeyView } from './key.tsx'
 import { linkTo, type UrlState, parseUrlState } from './url-state.ts'
@@ -22,10 +23,14 @@ export function KeysPage({ params }: PageProps) {
         </span>
         <button onClick={() => setAdding(true)}>New key</button>
       </div>
-      <section class="card keys-tree" aria-label="Tree">
-        <Search place={place} />
-        <Tree {...{ place, writes, onDone }} />
-      </section>
+      {place.since === '' ? (
+        <section class="card keys-tree" aria-label="Tree">
+          <Search place={place} />
+          <Tree {...{ place, writes, onDone }} />
+        </section>
+      ) : (
+        <Changes place={place} />
+      )}
       {place.key !== '' && <KeyView key={place.key} {...{ place, writes, onDone }} />}
       {isAdding && (
         <Editor

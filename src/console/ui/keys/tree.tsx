@@ -1,10 +1,11 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { Bytes, KeyPage, Sizes } from '../../keys/types.ts'
+import type { Bytes, KeyPage, KeyState, Sizes } from '../../keys/types.ts'
 import { ErrorNotice } from '../components.tsx'
 import { escapeKey } from './bytes.ts'
-import { useKeyPage, useLeaseTimes, useSizes } from './live.ts'
+import { useKeyPage, useLeaseTimes, usePreviews, useSizes } from './live.ts'
 import { folderOf, linkTo, type UrlState } from './url-state.ts'
 import { Name } from './name.tsx'
+import { previewText } from './preview.ts'
 import { QuotaBadge, Quotas } from './quotas.tsx'
 import { folderSize, totalSize } from './sizes.ts'
 import { CopyTree, DeleteTree } from './subtree.tsx'
@@ -39,6 +40,9 @@ export function Tree({
     <>
       <div class="keys-bar">
         <Path prefix={prefix} />
+        <button class="quiet" onClick={() => location.assign(linkTo({ prefix, since: '1h' }))}>
+          Changes
+        </button>
         {page && page.total > 0 && prefix !== '' && part === '' && !page.isRestricted && (
           <div class="keys-bar">
             <button class="quiet" onClick={() => setAction({ Dialog: CopyTree, prefix })}>
@@ -103,13 +107,14 @@ function summary(
   return `${next === undefined ? '' : 'Over '}${pluralize(rows.length, from === '' ? 'result' : 'more result')} in ${keys}`
 }
 
-function Path({ prefix }: { prefix: Bytes }) {
+/** Links to the folders above a prefix or, with `since`, to their changes. */
+export function Path({ prefix, since = '' }: { prefix: Bytes; since?: string }) {
   const segments = [...prefix.matchAll(/[^/:]*(?::\/|[/:])|[^/:]+/g)]
   return (
     <nav class="keys-path" aria-label="Path">
-      <a href={linkTo({})}>All keys</a>
+      <a href={linkTo({ since })}>All keys</a>
       {segments.map(({ 0: segment, index }) => (
-        <a href={linkTo({ prefix: prefix.slice(0, index) + segment })}>{escapeKey(segment)}</a>
+        <a href={linkTo({ prefix: prefix.slice(0, index) + segment, since })}>{escapeKey(segment)}</a>
       ))}
     </nav>
   )
@@ -125,6 +130,7 @@ function Rows({
   place: UrlState
 }) {
   const times = useLeaseTimes(rows.map((row) => ('count' in row ? undefined : row.lease)))
+  const previewOf = usePreviews(rows.filter((row): row is KeyState => !('count' in row)))
   const [initialRows] = useState(() => new Set(rows.map((row) => JSON.stringify(row))))
   const list = useRef<HTMLUListElement>(null)
   // Opening a folder removes the link that had focus.
@@ -137,7 +143,8 @@ function Rows({
     <ul class="keys-rows" aria-label="Keys" ref={list} onKeyDown={moveFocus}>
       {rows.map((row) => {
         const isFolder = 'count' in row
-        const detail = isFolder ? pluralize(row.count, 'key') : `rev ${row.modRevision}`
+        const preview = previewOf(row.key)
+        const detail = isFolder ? pluralize(row.count, 'key') : preview && previewText(preview)
         const name = escapeKey(row.key.slice(folderLength) || row.key)
         const quota = isFolder && quotas.find(({ prefix }) => prefix === row.key)
         return (
@@ -153,7 +160,11 @@ function Rows({
               <span class="keys-figures">
                 {quota && <QuotaBadge quota={quota} />}
                 {!isFolder && row.lease && <span class="badge warn">{timeLeft(times[row.lease])}</span>}
-                <span key={detail} class="muted" data-changed={!initialRows.has(JSON.stringify(row))}>
+                <span
+                  key={isFolder ? row.count : row.modRevision}
+                  class={isFolder ? 'muted' : 'muted keys-preview'}
+                  data-changed={!initialRows.has(JSON.stringify(row))}
+                >
                   {detail}
                 </span>
                 {isFolder && (

@@ -13,6 +13,8 @@ export interface UrlState {
   readonly key: Bytes
   /** `history` shows the history; anything else shows the value. */
   readonly view: string
+  /** A time as the user typed it. Shows the changes under the prefix since then, instead of its keys. */
+  readonly since: Bytes
 }
 
 export function parseUrlState(params: URLSearchParams): UrlState {
@@ -23,6 +25,7 @@ export function parseUrlState(params: URLSearchParams): UrlState {
     from: field('from'),
     key: field('key'),
     view: field('view'),
+    since: field('since'),
   }
 }
 

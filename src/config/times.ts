@@ -1,0 +1,88 @@
+import { durationMs, TIME_UNITS as UNITS } from './duration.ts'
+
+const DAY = /(?<day>\d{4}-\d\d-\d\d|today|yesterday)/
+const CLOCK = /(?<hour>[01]?\d|2[0-3]):(?<minute>[0-5]\d)(?::(?<second>[0-5]\d(?:\.\d+)?))?/
+const ZONE = /(?<zone>z|utc|(?<zoneHours>[+-](?:0\d|1[0-4]))(?::?(?<zoneMinutes>[0-5]\d))?)/
+const TIME = new RegExp(`^(?:${DAY.source}[ t]?)?(?:${CLOCK.source})? ?${ZONE.source}?$`)
+/** The marks around an approximate time, which may have been pasted with it. */
+const APPROXIMATION = /^~| \(up to \w+ earlier\)$/g
+
+/**
+ * Parses a human-friendly time into milliseconds since the epoch: an age (`5m`, `1h30m ago`), a time of day (`10:31`,
+ * its most recent occurrence), or a date with an optional time (`yesterday 10:31`, `2026-12-24T10:31:05Z`). Defaults
+ * to the local time zone. Throws RangeError.
+ */
+export function parseTime(text: string, nowMs = Date.now()): number {
+  const normalized = text.trim().toLowerCase().replace(APPROXIMATION, '')
+  const ageMs = durationMs(normalized.replace(/ago$/, ''))
+  if (ageMs !== undefined) {
+    // Grafana and systemd read M as months. After hours, as in 1H30M, it can only be minutes.
+    if (/^[^hH]*\d ?M(?![sSiI])/.test(text))
+      throw new RangeError('M could mean minutes or months. Use m for minutes, or d for days.')
+    return Math.max(0, nowMs - ageMs)
+  }
+  const {
+    day,
+    hour,
+    minute = 0,
+    second = 0,
+    zone,
+    zoneHours = '+0',
+    zoneMinutes = 0,
+  } = TIME.exec(normalized)?.groups ?? {}
+  if (day === undefined && hour === undefined) {
+    throw new RangeError(
+      "Expected an age such as 5m or 1h30m, or a time such as 10:31, 'yesterday 10:31', " +
+        "'2026-12-24 10:31:05' or 2026-12-24T10:31Z.",
+    )
+  }
+  if (hour === undefined && /^[+-]/.test(zone ?? '')) {
+    throw new RangeError(
+      `${zone} could be a time of day or a time zone. Put a space before a time ('${day} 10:31'), and a time before a zone ('${day} 00:00+01:00').`,
+    )
+  }
+  const explicitOffset = Number(zoneHours) * UNITS.h + Number(`${zoneHours[0]}${zoneMinutes}`) * UNITS.m
+  const offsetAt = zone === undefined ? localOffset : () => explicitOffset
+  const clockMs =
+    Number(hour ?? 0) * UNITS.h + Number(minute) * UNITS.m + Math.round(Number(second) * UNITS.s)
+  const wallNow = nowMs + offsetAt(nowMs)
+  const today = wallNow - (wallNow % UNITS.d)
+  const isYesterday = day === undefined ? today + clockMs > wallNow : day === 'yesterday'
+  const midnight = day?.includes('-') ? parseDay(day) : today - (isYesterday ? UNITS.d : 0)
+  return instantOf(midnight + clockMs, offsetAt)
+}
+
+function parseDay(day: string): number {
+  const ms = Date.parse(day)
+  // Date treats February 30 as a day in March.
+  if (!Number.isNaN(ms) && new Date(ms).toISOString().startsWith(day)) return ms
+  throw new RangeError(`${day} is not a valid date. Expected YYYY-MM-DD.`)
+}
+
+/**
+ * Converts a wall-clock time to an instant. When daylight saving time starts there may be none, and when it ends
+ * there may be two.
+ */
+function instantOf(wallMs: number, offsetAt: (ms: number) => number): number {
+  const offsets = [...new Set([offsetAt(wallMs - UNITS.d), offsetAt(wallMs + UNITS.d)])]
+  const matching = offsets.filter((offset) => offsetAt(wallMs - offset) === offset)
+  if (matching.length === 1) return wallMs - matching[0]!
+  throw new RangeError(
+    `This time ${matching.length === 0 ? 'was skipped' : 'occurred twice'} because of a clock change. ` +
+      `Add the time zone offset: ${offsets.map(formatOffset).join(' or ')}.`,
+  )
+}
+
+/** Formats a time in the local time zone, in a form that `parseTime` accepts: `2026-12-24 10:31:05.120+01:00`. */
+export function formatTime(ms: number): string {
+  const offset = localOffset(ms)
+  return new Date(ms + offset).toISOString().replace('T', ' ').replace('Z', formatOffset(offset))
+}
+
+function localOffset(ms: number): number {
+  return -new Date(ms).getTimezoneOffset() * UNITS.m
+}
+
+function formatOffset(ms: number): string {
+  return `${ms < 0 ? '-' : '+'}${new Date(Math.abs(ms)).toISOString().slice(11, 16)}`
+}
