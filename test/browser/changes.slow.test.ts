@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
 import { after, before, describe, it } from 'node:test'
+import { promisify } from 'node:util'
 import type { Browser, Page } from 'playwright-core'
+import { CLI } from '../../bench/command.ts'
 import { BalsaClient } from '../../src/index.ts'
 import { STAMP_VALID_MS } from '../../src/wire/times.ts'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
@@ -107,6 +110,20 @@ describe('values, times and changes on the Keys page', { skip: NO_BROWSER }, () 
     await press(page, 'Diff of config/edited')
     assert.equal(await page.getByRole('region', { name: 'Old and new' }).textContent(), `- old+ ${MARKUP}`)
     await press(page, 'Close')
+    const run = async (name: string): Promise<string> => {
+      const script = `balsa() { "$NODE" "$CLI" "$@"; }; ${await page.getByRole('region', { name }).textContent()}`
+      const env = { NODE: process.execPath, CLI, BALSA_ENDPOINTS: node.clientAddress }
+      return (await promisify(execFile)('/bin/sh', ['-c', script], { env })).stdout
+    }
+    assert.deepEqual((await run('Equivalent command')).match(/(?<=config\/)\w+/g), [
+      'edited',
+      'edited',
+      'gone',
+      'new',
+    ])
+    await run('Undo')
+    for (const [name, value] of Object.entries({ edited: 'old', gone: 'old', kept: 'old', new: undefined }))
+      assert.equal((await client.get(`config/${name}`))?.text(), value)
     await page.setViewportSize({ width: 320, height: 640 })
     assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 320)
   })

@@ -1,4 +1,5 @@
 // `npm run pictures` regenerates the screenshots in docs/console.md, using its own cluster.
+// PICTURES=keys,history selects some of them.
 import { join } from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 import type { Page } from 'playwright-core'
@@ -63,6 +64,7 @@ await take('raft', 'raft', async (page) => {
 })
 
 async function take(name: string, route: string, prepare: (page: Page) => Promise<void>): Promise<void> {
+  if (process.env.PICTURES?.split(',').includes(name) === false) return
   await using tab = await openConsole(browser, endpoints[0]!, route, {
     viewport: { width: 1280, height: 560 },
   })

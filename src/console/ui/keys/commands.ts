@@ -58,7 +58,7 @@ export function changesCommand(prefix: Bytes, start: string | number): Equivalen
 /** Reverts the changes under a prefix in a period. */
 export function undoCommand(prefix: Bytes, { from, until }: ChangePeriod): EquivalentCommand {
   const options = `--from-revision ${from} --to-revision ${until} --undo`
-  return { line: `${changesLine(options, prefix)} | balsa import` }
+  return { line: `${changesLine(options, prefix)} | balsa import -` }
 }
 
 function changesLine(options: string, prefix: Bytes): string {
