@@ -30,6 +30,7 @@ const EXCEPTIONS: Readonly<Record<string, readonly [count: number, what: string]
   'backup/archive/segment.ts': [1, 'a file signature'],
   'backup/format.ts': [1, 'a file signature'],
   'cli/backup/decryption.ts': [1, 'a file signature'],
+  'config/times.ts': [1, 'the notation of an approximate time'],
   'watch/task.ts': [1, 'a sentinel'],
   // Layout, whatever the words are.
   'cli/cluster/local-cluster.ts': [1, 'line breaks'],
