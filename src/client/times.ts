@@ -1,6 +1,6 @@
 import { inspect, types } from 'node:util'
 import { type Clock, timeOfDay } from '../clock.ts'
-import { type BalsaError, CompactedError, InvalidArgumentError } from '../errors.ts'
+import { AbortedError, BalsaError, CompactedError, InvalidArgumentError } from '../errors.ts'
 import { Level } from '../wire/feature-level.ts'
 import type { ReadResult } from '../wire/reads.ts'
 import {
@@ -58,6 +58,9 @@ export interface TimesSource {
 
 /** @internal */
 export const TIMES_LEVEL: number = Level.Times
+
+/** @internal A read option: if the lookup for `times` fails, the read succeeds without them. */
+export const OPTIONAL_TIMES = Symbol('optionalTimes')
 
 const OPTIONS = new Set<string>(['timeoutMs', 'signal', 'consistency'] satisfies (keyof TimesOptions)[])
 
@@ -129,7 +132,7 @@ export function revisionAt(
 /** @internal Surrounds a read with the lookups for its options `at` and `times`. */
 export async function readWithTimes(
   requests: TimesSource,
-  options: ReadOptions,
+  options: ReadOptions & { readonly [OPTIONAL_TIMES]?: boolean },
   read: (options: ReadOptions) => Promise<ReadResult>,
 ): Promise<ReadResult> {
   const { times } = options
@@ -141,7 +144,10 @@ export async function readWithTimes(
   const revisions = result.entries.flatMap((entry) =>
     entry ? [entry.createRevision, entry.modRevision] : [],
   )
-  const spans = await call.spansOf(revisions)
+  const spans = await call.spansOf(revisions).catch((error: unknown) => {
+    if (options[OPTIONAL_TIMES] && error instanceof BalsaError && !(error instanceof AbortedError)) return []
+    throw error
+  })
   return {
     ...result,
     entries: result.entries.map((entry): TimedEntry | undefined => entry && { ...entry, spans }),

@@ -5,7 +5,7 @@ const CLOCK = /(?<hour>[01]?\d|2[0-3]):(?<minute>[0-5]\d)(?::(?<second>[0-5]\d(?
 const ZONE = /(?<zone>z|utc|(?<zoneHours>[+-](?:0\d|1[0-4]))(?::?(?<zoneMinutes>[0-5]\d))?)/
 const TIME = new RegExp(`^(?:${DAY.source}[ t]?)?(?:${CLOCK.source})? ?${ZONE.source}?$`)
 /** The marks around an approximate time, which may have been pasted with it. */
-const APPROXIMATION = /^~| \(up to \w+ earlier\)$/g
+const APPROXIMATION = /^~|^about | \(up to \w+ earlier\)$/g
 
 /**
  * Parses a human-friendly time into milliseconds since the epoch: an age (`5m`, `1h30m ago`), a time of day (`10:31`,
@@ -77,6 +77,17 @@ function instantOf(wallMs: number, offsetAt: (ms: number) => number): number {
 export function formatTime(ms: number): string {
   const offset = localOffset(ms)
   return new Date(ms + offset).toISOString().replace('T', ' ').replace('Z', formatOffset(offset))
+}
+
+/** An approximate time is shown as the end of its period, rounded up. `unit` suits the period's length. */
+export function roundPeriod(
+  startMs: number,
+  latestMs: number,
+): { endMs: number; unit: 'd' | 'h' | 'm' | 's' } {
+  const unit = (['d', 'h', 'm'] as const).find((each) => latestMs - startMs >= 2 * UNITS[each]) ?? 's'
+  const stepMs = unit === 's' ? UNITS.s : UNITS.m
+  const endMs = latestMs - (latestMs % stepMs) + stepMs
+  return { endMs, unit }
 }
 
 function localOffset(ms: number): number {

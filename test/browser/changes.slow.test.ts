@@ -82,7 +82,7 @@ describe('values, times and changes on the Keys page', { skip: NO_BROWSER }, () 
       const changes = [revision, revision - 1].map((modRevision) => ({ modRevision }))
       await route.fulfill({ json: { changes, times: { [revision]: { ms: 0, latestMs: 60_000 } } } })
     })
-    await see(page, 'about 1970-01-01 05:30:00')
+    await see(page, 'about 1970-01-01 05:31:01')
     await see(page, 'time unknown')
   })
 

@@ -4,6 +4,7 @@ import type { Api, RequestOf, ResponseOf } from '../../src/console/api.ts'
 import { periodSince, timesOf } from '../../src/console/keys/times.ts'
 import type { ChangedKey } from '../../src/console/keys/types.ts'
 import { BalsaClient } from '../../src/index.ts'
+import { EMPTY_META } from '../../src/kv/layout.ts'
 import { queryTimes } from '../../src/kv/times/queries.ts'
 import type { StateMachine } from '../../src/kv/types.ts'
 import type { TimesQuery } from '../../src/wire/times.ts'
@@ -13,7 +14,14 @@ import { allFeatures, type LiveNode, startLiveNode } from '../support/live-clust
 
 describe("the console's times, after an upgrade", () => {
   const open = { firstRevision: 5, lastRevision: 9, earliestMs: 1000, latestMs: 9000 }
-  const view = { pages: [], open, nowMs: 9000, revision: 9, compactedRevision: 0 }
+  const view = {
+    pages: [],
+    lineage: EMPTY_META.lineage,
+    open,
+    nowMs: 9000,
+    revision: 9,
+    compactedRevision: 0,
+  }
   const machine = {
     ...view,
     readTimes: (query: TimesQuery) => queryTimes(view, query),

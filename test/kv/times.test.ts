@@ -171,6 +171,36 @@ describe('the revision at a time', () => {
     assert.ok(points.every(({ isAmbiguous }) => !isAmbiguous))
   })
 
+  it('does not hide earlier changes while the current leader is behind', async () => {
+    for (const behind of [60, HOUR, 9000 * HOUR]) {
+      const { revision, revisionBefore, isAmbiguous } = pointAt(
+        await writtenAt([0, 10, 20, 30 - behind]),
+        15,
+      )!
+      assert.deepEqual([revision, revisionBefore, isAmbiguous], [3, 3, true])
+    }
+  })
+
+  it('is ambiguous if it comes after a change that is shown with a later time', async () => {
+    assert.equal(pointAt(await writtenAt([0, 1000, 950]), 990)?.isAmbiguous, true)
+    assert.equal(pointAt(await writtenAt([0, 10, 20 - HOUR, 30]), -60)?.isAmbiguous, true)
+  })
+
+  it('is readable after a restored store is compacted to its first revision', async () => {
+    const replica = await writtenAt([0, 10])
+    replica.checkpoint()
+    inherit(replica.store, 100)
+    const machine = await restore(replica.store)
+    const { revision } = machine
+    machine.apply(replica.log.command({ type: 'compact', revision }))
+    const { point, earliestMs } = machine.readTimes({ revisions: [], atMs: msOf(20) })
+    assert.deepEqual(
+      [point?.revision, point?.revisionBefore, earliestMs],
+      [revision, revision, msOf(11.5) + 1],
+    )
+    assert.equal(machine.readTimes({ revisions: [], atMs: msOf(5) }).point?.revision, 2)
+  })
+
   it('is reported as ambiguous if a clock was behind, and is still the likeliest one', async () => {
     const replica = await writtenAt([0, 10, 20, 30 - HOUR, 40, 50])
     assert.deepEqual([pointAt(replica, 15)?.revision, pointAt(replica, 15)?.isAmbiguous], [3, true])

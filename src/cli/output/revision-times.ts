@@ -1,6 +1,6 @@
 import type { RevisionTime } from '../../client/times.ts'
 import { TIME_UNITS } from '../../config/duration.ts'
-import { formatTime } from '../input/times.ts'
+import { formatTime, roundPeriod } from '../../config/times.ts'
 import type { Change } from '../../client/results.ts'
 
 /**
@@ -11,9 +11,7 @@ export function formatRevisionTime(time: RevisionTime | undefined): string {
   if (time === undefined) return 'unknown'
   const [startMs, latestMs] = [time.date.getTime(), time.latest.getTime()]
   if (!time.approximate) return formatTime(startMs)
-  const unit = (['d', 'h', 'm'] as const).find((each) => latestMs - startMs >= 2 * TIME_UNITS[each]) ?? 's'
-  const stepMs = unit === 's' ? TIME_UNITS.s : TIME_UNITS.m
-  const endMs = latestMs - (latestMs % stepMs) + stepMs
+  const { endMs, unit } = roundPeriod(startMs, latestMs)
   const end = formatTime(endMs).replace(unit === 's' ? '.000' : ':00.000', '')
   return `~${end} (up to ${Math.ceil((endMs - startMs) / TIME_UNITS[unit])}${unit} earlier)`
 }

@@ -7,7 +7,11 @@ import {
   type TimesQuery,
   type TimesResult,
 } from '../../wire/times.ts'
+import type { Lineage } from '../history/lineage.ts'
 import type { TimePage } from './page.ts'
+
+/** A recorded time that is this far ahead of the leader's clock is taken for a mistake. A wrong time zone is less. */
+const MAX_AHEAD_MS = 24 * 3_600_000
 
 /** The times of a store at one applied index. */
 export interface TimesView {
@@ -19,6 +23,7 @@ export interface TimesView {
   /** The revision of the last change. */
   readonly revision: number
   readonly compactedRevision: number
+  readonly lineage: Lineage
   /** If true, later changes may have been made, but not have arrived yet. */
   readonly isStandby?: boolean
 }
@@ -51,11 +56,18 @@ function spansFrom({ pages, open }: TimesView, revision: number, limit: number):
   return found.slice(0, limit)
 }
 
+/** The last change before a restore or a promotion may be compacted, while its state is still readable after the gap. */
+function readableAs({ lineage, compactedRevision }: TimesView, revision: number): number {
+  const isSameState = lineage.ordinal(revision) === lineage.ordinal(compactedRevision)
+  return isSameState ? lineage.beyondGap(compactedRevision) : revision
+}
+
 function earliestReadable(view: TimesView): number | undefined {
-  const { compactedRevision } = view
-  const [span] = spansFrom(view, compactedRevision, 1)
+  const { lineage, compactedRevision } = view
+  const oldestChange = lineage.revisionOf(lineage.ordinal(compactedRevision))
+  const [span] = spansFrom(view, oldestChange, 1)
   if (span === undefined) return undefined
-  return span.firstRevision > compactedRevision ? span.earliestMs : span.latestMs + 1
+  return span.firstRevision > oldestChange ? span.earliestMs : span.latestMs + 1
 }
 
 /**
@@ -72,11 +84,10 @@ function pointAt(view: TimesView, atMs: number): PointInTime | undefined {
   const nextMs = (i: number): number => spans[i + 1]?.earliestMs ?? Math.max(nowMs, atMs + 1)
   const widthOf = (i: number): number => nextMs(i) - spans[i]!.earliestMs
   const passes = [...spans.keys()].filter((i) => spans[i]!.earliestMs <= atMs && atMs < nextMs(i))
-  // A time that is still in the future was wrong, so the clock did not really pass anything on its way there.
-  const plausible = passes.filter((i) => nextMs(i) <= Math.max(nowMs, atMs + 1))
-  const candidates = plausible.length > 0 ? plausible : passes
-  if (candidates.length === 0) return undefined
-  const chosen = candidates.reduce((best, i) => (widthOf(i) <= widthOf(best) ? i : best))
+  if (passes.length === 0) return undefined
+  const chosen = passes.reduce((best, i) => (widthOf(i) <= widthOf(best) ? i : best))
+  // The time may also have occurred before the first span.
+  const rivals = [-1, ...passes].filter((i) => i !== chosen && atMs < nextMs(i))
   const span = spans[chosen]!
   const includesTime = (i: number): boolean =>
     i >= 0 && spans[i]!.earliestMs <= atMs && atMs <= spans[i]!.latestMs
@@ -86,9 +97,9 @@ function pointAt(view: TimesView, atMs: number): PointInTime | undefined {
   const precedesUnknown = span.lastRevision + 1 < (spans[chosen + 1]?.firstRevision ?? revision + 1)
   const mayLag = view.isStandby === true && span.lastRevision >= revision
   return {
-    revision: isBlurred ? span.firstRevision - 1 : span.lastRevision,
-    revisionBefore,
+    revision: readableAs(view, isBlurred ? span.firstRevision - 1 : span.lastRevision),
+    revisionBefore: readableAs(view, revisionBefore),
     isApproximate: isBlurred || precedesUnknown || mayLag,
-    isAmbiguous: candidates.length > 1,
+    isAmbiguous: rivals.some((i) => nextMs(i) <= Math.max(nowMs, atMs) + MAX_AHEAD_MS),
   }
 }

@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander'
 import type { LeaseInfo } from '../../../client/lease-admin.ts'
 import type { Entry } from '../../../client/results.ts'
+import { OPTIONAL_TIMES } from '../../../client/times.ts'
 import { BalsaError } from '../../../errors.ts'
 import { type Invocation, print } from '../../context.ts'
 import { parseCount } from '../../input/option-values.ts'
@@ -35,6 +36,9 @@ const NEWLINE = Buffer.from('\n')
 /** A range's leases are looked up in batches, limited to this many entries and this many bytes of values. */
 const BATCH_ENTRIES = 1000
 const BATCH_BYTES = 1024 * 1024
+
+/** Times are an extra, so a failed lookup never fails the read. */
+const WITH_TIMES = Object.freeze({ times: true, [OPTIONAL_TIMES]: true })
 
 interface GetOptions extends NotationFlags, AsOfFlags {
   readonly long?: boolean
@@ -98,7 +102,7 @@ export function addGet(program: Command, invocation: Invocation): void {
 
 async function readOptions(flags: GetOptions, call: Call): Promise<ReadOptions> {
   const times = flags.long === true || call.options.json
-  return { ...callOptions(call.options), ...(await asOf(flags, call)), ...(times && { times }) }
+  return { ...callOptions(call.options), ...(await asOf(flags, call)), ...(times && WITH_TIMES) }
 }
 
 /** Prints entries as they arrive, so that the range does not have to fit in memory. */
@@ -237,7 +241,7 @@ export function addHistory(program: Command, invocation: Invocation): void {
       const times = flags.long === true || stdout.isTTY === true || call.options.json
       const options = {
         ...callOptions(call.options),
-        ...(times && { times }),
+        ...(times && WITH_TIMES),
         ...(flags.limit && { limit: flags.limit }),
       }
       for await (const change of call.client.history(key, options)) {

@@ -1,4 +1,4 @@
-import { formatTime } from '../../../config/times.ts'
+import { formatTime, roundPeriod } from '../../../config/times.ts'
 import type { Time } from '../../keys/types.ts'
 
 /** The time of a revision, in the browser's time zone. */
@@ -6,12 +6,12 @@ export function When({ time }: { time: Time | undefined }) {
   if (time === undefined)
     return <span title="The cluster did not record a time for this revision">time unknown</span>
   const { ms, latestMs } = time
-  const title =
-    latestMs === undefined ? formatTime(ms) : `Between ${localTime(ms)} and ${localTime(latestMs)}`
+  const shownMs = latestMs === undefined ? ms : roundPeriod(ms, latestMs).endMs
+  const title = latestMs === undefined ? formatTime(ms) : `Between ${localTime(ms)} and ${localTime(shownMs)}`
   return (
-    <time dateTime={new Date(ms).toISOString()} title={title}>
+    <time dateTime={new Date(shownMs).toISOString()} title={title}>
       {latestMs !== undefined && 'about '}
-      {localTime(ms)}
+      {localTime(shownMs)}
     </time>
   )
 }

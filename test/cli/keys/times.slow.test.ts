@@ -116,6 +116,22 @@ describe('a time', () => {
     assert.match(await run('get', 'a', '--json'), /"created":null.*"modified":null/)
   })
 
+  it('is unknown, and fails no read, if a rate limit refuses its lookup', async () => {
+    await using node = await startLiveNode()
+    await allFeatures([node])
+    const run = (...args: string[]) => balsa(...args, '--endpoints', node.clientAddress)
+    await run('put', 'a', 'x'.repeat(500_000))
+    for (const [i, command] of [['get'], ['get', '--prefix'], ['history']].entries()) {
+      // A new limit starts without debt. The value then uses it up for minutes.
+      assert.equal((await run('rate-limit', 'set', '*', '--bytes', `${2 + i}KiB`)).exitCode, 0)
+      await until('a read without times', async () => {
+        const { exitCode, text, errors } = await run(...command, 'a', '--json', '--timeout', '2s')
+        assert.equal(exitCode, 0, errors)
+        return /"(modified|time)":null/.test(text)
+      })
+    }
+  })
+
   it('needs no majority in a stale read', async () => {
     await using cluster = await LiveCluster.start(temporaryDirectory(), 2, 'times')
     await allFeatures(cluster.nodes)
@@ -131,6 +147,7 @@ describe('a time', () => {
       const time = { date: new Date(START), latest: new Date(START + widthMs), approximate: true }
       const text = formatRevisionTime(time)
       assert.match(text, /^~[^.]+ \(up to \d+[smhd] earlier\)$/)
+      assert.equal(parseTime(text.replace('~', 'about ')), parseTime(text))
       const roundingMs = parseTime(text) - time.latest.getTime()
       assert.ok(roundingMs > 0 && roundingMs <= widthMs / 2, text)
       assert.deepEqual(jsonRevisionTime(time), {
