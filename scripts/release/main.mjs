@@ -14,11 +14,12 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { gzipSync } from 'node:zlib'
 import { writePackages } from '../lib/packages.mjs'
 import { componentsOf, noticesOf, programFiles, readJson, sbomOf } from './contents.mjs'
+import { writeDebianPackage } from './debian.mjs'
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 
@@ -32,10 +33,7 @@ const ARCHITECTURES = { x64: 'amd64', arm64: 'arm64' }
 const SEA_FUSE = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
 const SEMI_SPACE = '--max-semi-space-size=8'
 
-/** The counterpart of launcher.cjs. */
-const DEBIAN_COMMAND = readFileSync(new URL('launcher.sh', import.meta.url), 'utf8')
-
-const { version, description } = readJson(join(ROOT, 'package.json'))
+const { version } = readJson(join(ROOT, 'package.json'))
 
 /**
  * Writes the directory `release`.
@@ -109,11 +107,9 @@ function writeArtifacts(work, out) {
     console.log(`balsa: the executable for ${arch} …`)
     writeExecutable(files, arch, work, join(out, `balsa-${version}-linux-${arch}`))
     console.log(`balsa: the Debian package for ${arch} …`)
-    const tree = debianTree(files, arch, debianArch, join(work, arch))
+    const node = join(nodePackage(arch), 'bin', 'node')
     const deb = join(out, `balsa_${version}_${debianArch}.deb`)
-    run('dpkg-deb', ['--root-owner-group', '-Zgzip', '-z3', '--build', tree, deb], ROOT, {
-      SOURCE_DATE_EPOCH: epoch,
-    })
+    writeDebianPackage({ files, node, arch: debianArch, epoch }, join(work, arch), deb)
   }
   writeImage(work, out)
   const sums = readdirSync(out)
@@ -145,46 +141,6 @@ function writeExecutable(program, arch, work, target) {
   chmodSync(target, 0o755)
   const postject = join(tool(POSTJECT), 'dist', 'cli.js')
   run(process.execPath, [postject, target, 'NODE_SEA_BLOB', join(work, 'blob'), '--sentinel-fuse', SEA_FUSE])
-}
-
-/**
- * The service may write only to its state, so this package has the program unpacked.
- *
- * @param {ReadonlyMap<string, Buffer>} program @param {string} arch @param {string} debianArch @param {string} tree
- */
-function debianTree(program, arch, debianArch, tree) {
-  /** @param {string} path @param {string | Buffer} content */
-  const write = (path, content, mode = 0o644) => {
-    mkdirSync(dirname(join(tree, path)), { recursive: true })
-    writeFileSync(join(tree, path), content, { mode })
-  }
-  const read = (/** @type {string} */ path) => readFileSync(join(ROOT, path), 'utf8')
-  for (const [path, content] of program) write(`usr/lib/balsa/${path}`, content)
-  write('usr/lib/balsa/node', readFileSync(join(nodePackage(arch), 'bin', 'node')), 0o755)
-  write('usr/bin/balsa', DEBIAN_COMMAND, 0o755)
-  const unit = read('deploy/systemd/balsa.service').replace(
-    /^ExecStart=.* serve/m,
-    'ExecStart=/usr/bin/balsa serve',
-  )
-  write('usr/lib/systemd/system/balsa.service', unit)
-  write('usr/share/doc/balsa/node.json', read('deploy/systemd/node.json'))
-  write('usr/share/doc/balsa/copyright', read('LICENSE'))
-  const control = {
-    ...{ Package: 'balsa', Version: version, Architecture: debianArch, Maintainer: 'The Balsa authors' },
-    ...{
-      Section: 'database',
-      Priority: 'optional',
-      Depends: 'libc6 (>= 2.28), libstdc++6',
-      Description: description,
-    },
-  }
-  write(
-    'DEBIAN/control',
-    Object.entries(control)
-      .map(([field, value]) => `${field}: ${value}\n`)
-      .join(''),
-  )
-  return tree
 }
 
 /**
@@ -239,10 +195,9 @@ function sha256(bytes) {
 }
 
 /** @param {string} program @param {string[]} args */
-function run(program, args, cwd = ROOT, env = {}) {
+function run(program, args, cwd = ROOT) {
   return execFileSync(program, args, {
     cwd,
-    env: { ...process.env, ...env },
     stdio: 'pipe',
     maxBuffer: 2 ** 28,
   })
