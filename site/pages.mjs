@@ -3,6 +3,7 @@
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join, posix } from 'node:path'
+import { REDIRECTS } from './redirects.mjs'
 
 /** Fenced and inline code, which has no links, or else the target of a link within the repository. */
 const CODE_OR_LINK = /^ *```[^]*?^ *```|`[^`\n]*`|(?<=\]\()(?![a-z]+:)([^)#\s]+)/gm
@@ -34,6 +35,7 @@ export function writePages(root, out) {
     mkdirSync(dirname(file), { recursive: true })
     writeFileSync(file, contentOf(root, path, follow))
   }
+  for (const [from, to] of Object.entries(REDIRECTS)) writeFileSync(join(out, 'docs', from), redirectPage(to))
 }
 
 /**
@@ -86,10 +88,9 @@ function contentOf(root, path, follow) {
   const bytes = readFileSync(join(root, path))
   if (IMAGE.test(path)) return bytes
   if (!path.endsWith('.md')) return sourcePage(path, bytes.toString())
-  const text = bytes
+  return bytes
     .toString()
     .replaceAll(CODE_OR_LINK, (match, target) => (target === undefined ? match : follow(target)))
-  return text.startsWith('# Moved\n') ? redirectPage(text) : text
 }
 
 /**
@@ -117,11 +118,10 @@ function sourcePage(path, text) {
   return unlisted(page, { pageClass: 'source', aside: false })
 }
 
-/** @param {string} text a page with one link */
-function redirectPage(text) {
-  const [, target = ''] = /\]\(([^)]+)\)/.exec(text) ?? []
+/** @param {string} target */
+function redirectPage(target) {
   const refresh = { 'http-equiv': 'refresh', content: `0; url=${target.replace(/\.md\b/, '.html')}` }
-  return unlisted(text, { head: [['meta', refresh]] })
+  return unlisted(`# Moved\n\nThis page has [moved](${target}).\n`, { head: [['meta', refresh]] })
 }
 
 /**

@@ -3,14 +3,10 @@ import { execFileSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { basename, dirname, join, sep } from 'node:path'
 import { describe, it } from 'node:test'
+import { REDIRECTS } from '../../site/redirects.mjs'
 import { anchorsOf, deadLinks, linksOf } from './links.ts'
 
 const ROOT = dirname(dirname(import.meta.dirname))
-
-/** True for a page with only headings and links: its content has moved, but others still link to it. */
-function isRedirect(text: string): boolean {
-  return text.split('\n').every((line) => /^(#.*|\[[^\]]*\]\([^)]*\))?$/.test(line))
-}
 
 /** Pages that the messages, alerts and deployment files of earlier releases name. */
 const NAMED_BY_RELEASES = [
@@ -36,11 +32,19 @@ describe('the documentation', () => {
     })
   }
 
-  it('keeps the pages that earlier releases name', () => {
+  it('keeps or redirects the pages that earlier releases name', () => {
     assert.deepEqual(
-      NAMED_BY_RELEASES.filter((name) => !pages.includes(`docs/${name}.md`)),
+      NAMED_BY_RELEASES.filter((name) => !pages.includes(`docs/${name}.md`) && !(`${name}.md` in REDIRECTS)),
       [],
     )
+  })
+
+  it('redirects only from pages that are gone, to headings that exist', () => {
+    for (const [from, to] of Object.entries(REDIRECTS)) {
+      const [page = '', anchor] = `docs/${to}`.split('#')
+      assert.ok(!pages.includes(`docs/${from}`) && pages.includes(page), from)
+      assert.ok(anchor === undefined || anchorsOf(textOf(page)).includes(anchor), to)
+    }
   })
 
   it('has every page and heading that the source and the deployment files name', () => {
@@ -51,7 +55,7 @@ describe('the documentation', () => {
     })
     for (const link of new Set(named.trim().split('\n'))) {
       const [page = '', anchor] = link.split('#')
-      assert.ok(pages.includes(page) && !isRedirect(textOf(page)), link)
+      assert.ok(pages.includes(page), link)
       assert.ok(anchor === undefined || anchorsOf(textOf(page)).includes(anchor), link)
     }
   })
@@ -71,7 +75,7 @@ describe('the documentation', () => {
 
   it('lists every docs page in docs/README.md', () => {
     const index = ['README.md', ...linksOf(textOf('docs/README.md')).map(({ path }) => path)]
-    const inDocs = pages.filter((page) => /^docs\/[^/]+\.md$/.test(page) && !isRedirect(textOf(page)))
+    const inDocs = pages.filter((page) => /^docs\/[^/]+\.md$/.test(page))
     assert.deepEqual(
       inDocs.filter((page) => !index.includes(basename(page))),
       [],
@@ -84,6 +88,5 @@ describe('the documentation', () => {
       { path: '', anchor: 'g' },
     ])
     assert.deepEqual(anchorsOf('# A thing\n## What’s next?'), ['a-thing', 'whats-next'])
-    assert.ok(isRedirect('# A\n\n[B](b.md)\n') && !isRedirect('# A\n\nSee [B](b.md)\n'))
   })
 })

@@ -153,6 +153,7 @@ describe('the site', { skip: NO_BROWSER }, () => {
       'package.json': JSON.stringify({ name: 'small', exports: { '.': { default: './dist/index.js' } } }),
       'tsconfig.build.json': JSON.stringify({ compilerOptions: { types: [] }, include: ['src'] }),
       'src/index.ts': 'export const answer = 42\n',
+      'site/redirects.mjs': 'export const REDIRECTS = {}\n',
       'README.md': readme,
       'SECURITY.md': '# Security\n\n## What’s `--safe`?\n',
       'docs/README.md': '# Documentation\n\n## Start\n\n- [Overview](../README.md)\n',
