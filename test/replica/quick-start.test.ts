@@ -173,7 +173,7 @@ describe('starting a large store', () => {
     const prefixes = new Set<number | undefined>()
     for await (const { bytes } of snapshot.chunks())
       for (const { key } of decodeChunk(bytes).fragments) if (key) prefixes.add(key[0])
-    assert.deepEqual(prefixes, new Set([Prefix.Session, Prefix.Row]))
+    assert.deepEqual(prefixes, new Set([Prefix.Session, Prefix.Times, Prefix.Row]))
   })
 
   it('summarizes a snapshot as it arrives, and installs it without reading the values back', async () => {

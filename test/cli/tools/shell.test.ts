@@ -99,8 +99,8 @@ describe('balsa shell', () => {
     assert.deepEqual(
       world.calls.map((call) => call[2]),
       [
-        { timeoutMs: 2000, consistency: 'stale' },
-        { timeoutMs: 2000, consistency: 'linearizable' },
+        { timeoutMs: 2000, consistency: 'stale', times: true },
+        { timeoutMs: 2000, consistency: 'linearizable', times: true },
       ],
     )
     assert.deepEqual(world.connections, [
