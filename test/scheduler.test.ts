@@ -117,4 +117,22 @@ describe('the scheduler', () => {
     assert.equal(Buffer.compare(Buffer.concat(received), Buffer.concat(sent)), 0)
     assert.equal(socket.isPaused(), false)
   })
+
+  it('passes on large chunks only while they are processed quickly', async () => {
+    const clock = new ManualClock()
+    let msPerKiB = 0
+    let largest = 0
+    const read = socketReader(new Scheduler(clock), new PassThrough().resume(), ({ length }) => {
+      clock.spend((msPerKiB * length) / 1024)
+      largest = Math.max(largest, length)
+    })
+    const sizes: number[] = []
+    for (msPerKiB of [1, 0.01, 1, 1]) {
+      largest = 0
+      read(Buffer.alloc(60_000))
+      await clock.settle()
+      sizes.push(largest / 1024)
+    }
+    assert.deepEqual(sizes, [2, 16, 16, 2])
+  })
 })

@@ -1,8 +1,14 @@
 import type { Duplex } from 'node:stream'
 import { Priority, type Scheduler } from '../scheduler.ts'
 
-/** Received bytes are processed in chunks of this size: about a hundred small requests. */
-const CHUNK_BYTES = 16 * 1024
+/**
+ * Received bytes are processed in chunks of up to about a hundred small requests. Until V8 has optimized the code, those
+ * would take many times their share of a turn, and writes would enter the log faster than they are applied. So a
+ * connection's chunks start small, and grow while they take less than `TARGET_CHUNK_MS`.
+ */
+const MIN_CHUNK_BYTES = 2 * 1024
+const MAX_CHUNK_BYTES = 16 * 1024
+const TARGET_CHUNK_MS = 1
 
 /** A socket is paused while this many of its bytes are queued. */
 const MAX_WAITING_BYTES = 64 * 1024
@@ -23,16 +29,25 @@ export function socketReader(
 ): (bytes: Buffer) => void {
   let waitingBytes = 0
   let reads = 0
+  let chunkBytes = MIN_CHUNK_BYTES
+  const receiveTimed = (chunk: Buffer): void => {
+    const startedAt = scheduler.clock.now()
+    receive(chunk)
+    const fittingBytes = Math.floor((chunk.length * TARGET_CHUNK_MS) / (scheduler.clock.now() - startedAt))
+    chunkBytes = Math.max(MIN_CHUNK_BYTES, Math.min(fittingBytes, 2 * chunkBytes, MAX_CHUNK_BYTES))
+  }
   return (bytes) => {
     // The preface, the settings and their acknowledgment come before or with the first request.
     const isUrgent = ++reads > 3
-    for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
-      const chunk = bytes.length <= CHUNK_BYTES ? bytes : bytes.subarray(at, at + CHUNK_BYTES)
+    for (let at = 0; at < bytes.length;) {
+      const chunk = at === 0 && bytes.length <= chunkBytes ? bytes : bytes.subarray(at, at + chunkBytes)
+      at += chunk.length
       waitingBytes += chunk.length
       const deliver = (): void => {
         waitingBytes -= chunk.length
         if (waitingBytes === 0 && socket.isPaused()) socket.resume()
-        receive(chunk)
+        if (chunk.length < MIN_CHUNK_BYTES) receive(chunk)
+        else receiveTimed(chunk)
         scheduler.limitCost(MAX_CHUNK_COST_MS + chunk.length / BYTES_PER_MS)
       }
       scheduler.run(Priority.Input, source, deliver, isUrgent)

@@ -67,6 +67,23 @@ class Leader {
   }
 }
 
+describe('a leader that applies more slowly than writes arrive', () => {
+  it('keeps them out of its log until it has caught up, and then completes them', () =>
+    outsidePromises(() => {
+      const leader = new Leader()
+      const { calm, replica } = leader
+      leader.startLongEntry(2000)
+      const writes: Promise<CommandResult>[] = []
+      for (let burst = 0; burst < 20; burst++) {
+        for (let i = 0; i < 30; i++) writes.push(leader.write(put('flood', `${i}`)))
+        calm.advance(50)
+      }
+      assert.ok(replica.core.commitIndex - replica.machine.applied.index < 150)
+      calm.waitFor(Promise.all(writes))
+      assert.equal(replica.machine.get(bytes('flood'))?.version, 600)
+    }))
+})
+
 /** Each starts something, and returns the time that it takes without load, and a test for whether it has happened. */
 const TIMERS: Readonly<Record<string, (leader: Leader) => readonly [number, () => boolean]>> = {
   'a lease expires'(leader) {

@@ -25,6 +25,13 @@ const MAX_UNCOMMITTED_BYTES = 4 * MAX_BATCH_BYTES
 const SHARED_BATCHES = 200
 const SHARED_BATCH_WRITES = 48
 
+/**
+ * If writes enter the log as fast as they arrive, and pile up there, the queue never shows that clients compete. So a
+ * leader that falls behind keeps a few batches small to find out. That costs throughput, and is therefore rare.
+ */
+const TRIAL_BATCHES = 8
+const TRIAL_INTERVAL_MS = 5000
+
 /** Heavy writes are appended while the weight of those ahead of them is below this many slices of work. */
 export const MAX_WEIGHT = 2
 
@@ -82,6 +89,8 @@ export class Proposals {
   hasDeferred = false
   /** The number of upcoming batches to keep small. */
   #sharedBatches = 0
+  #trialBatches = 0
+  #trialAt = -Infinity
   /** The sources of the writes that did not fit in the last batch. */
   #backlogged: ReadonlySet<unknown> = NO_SOURCES
 
@@ -100,12 +109,24 @@ export class Proposals {
    * fairly, and not in the log.
    */
   get shouldWait(): boolean {
-    return this.#sharedBatches > 0 && this.#inLog.length - this.#head >= SHARED_BATCH_WRITES - 1
+    return (
+      this.#sharedBatches + this.#trialBatches > 0 &&
+      this.#inLog.length - this.#head >= SHARED_BATCH_WRITES - 1
+    )
+  }
+
+  /** Call when one turn was not enough to apply the committed entries. */
+  fellBehind(now: number): void {
+    if (this.#inLog.length - this.#head < 2 * SHARED_BATCH_WRITES || now < this.#trialAt + TRIAL_INTERVAL_MS)
+      return
+    this.#trialAt = now
+    this.#trialBatches = TRIAL_BATCHES
   }
 
   /** Returns the writes to propose now, in order. The caller must then call `placed`. */
   next(): readonly PendingWrite[] {
     const maxBytes = this.#queued.length > SHARED_BATCH_WRITES ? this.#batchBytes() : MAX_BATCH_BYTES
+    if (this.#trialBatches > 0) this.#trialBatches--
     if (this.#queuedBytes <= maxBytes) {
       this.#batch = this.#queued
       this.#queued = []
@@ -128,8 +149,8 @@ export class Proposals {
   #batchBytes(): number {
     const { length } = this.#queued
     if (isUneven(this.#queued)) this.#sharedBatches = SHARED_BATCHES
-    if (this.#sharedBatches === 0) return MAX_BATCH_BYTES
-    this.#sharedBatches--
+    if (this.#sharedBatches > 0) this.#sharedBatches--
+    else if (this.#trialBatches === 0) return MAX_BATCH_BYTES
     return Math.min(MAX_BATCH_BYTES, this.#queuedBytes * Math.max(SHARED_BATCH_WRITES / length, 1 / 32))
   }
 
