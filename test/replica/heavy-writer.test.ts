@@ -75,7 +75,7 @@ describe('a leader that applies more slowly than writes arrive', () => {
       leader.startLongEntry(2000)
       const writes: Promise<CommandResult>[] = []
       for (let burst = 0; burst < 20; burst++) {
-        for (let i = 0; i < 30; i++) writes.push(leader.write(put('flood', `${i}`)))
+        for (let i = 0; i < 30; i++) writes.push(leader.write(put('flood', `${writes.length}`)))
         calm.advance(50)
       }
       assert.ok(replica.core.commitIndex - replica.machine.applied.index < 150)
