@@ -8,7 +8,6 @@ import type { KeyMemory } from '../key-memory.ts'
 import { type DataSet, diskBytesOf } from '../large/data.ts'
 import type { Row } from '../measure.ts'
 import type { Summary } from '../overload-summary.ts'
-import type { TlsResult } from '../tls.ts'
 import type { Programs } from './programs.ts'
 import * as tables from './tables.ts'
 
@@ -45,7 +44,7 @@ export interface Section {
 const LOAD = 'bench/main.ts'
 const ETCD = 'bench/etcd/main.ts'
 const LARGE_STORE: DataSet = { keys: 10_000_000, valueBytes: 2000 }
-const OVERLOAD_SCENARIOS = ['write-flood-etcd', 'large-list', 'concurrent-deletes']
+const RECOVERED_STORE: DataSet = { keys: 500_000, valueBytes: 2000 }
 
 /** The large store is last, because it keeps the disk busy for a while after it has been removed. */
 export const SECTIONS: readonly Section[] = Object.freeze([
@@ -53,9 +52,8 @@ export const SECTIONS: readonly Section[] = Object.freeze([
   { name: 'duel', seconds: 220, needsEtcd: true, measure: duel },
   { name: 'serial', seconds: 90, needsEtcd: true, measure: serial },
   { name: 'throughput', seconds: 40, measure: throughput },
-  { name: 'tls', seconds: 40, measure: tls },
   { name: 'failover', seconds: 95, measure: failover },
-  { name: 'overload', seconds: 65, measure: overload },
+  { name: 'overload', seconds: 900, needsEtcd: true, measure: overload },
   { name: 'fast', seconds: 15, measure: fastWrites },
   { name: 'memory', seconds: 40, measure: memory },
   conditions('regions', 100),
@@ -63,7 +61,8 @@ export const SECTIONS: readonly Section[] = Object.freeze([
   conditions('syncs', 30),
   conditions('wear', 40),
   conditions('reconnect', 100),
-  conditions('growth', 600),
+  conditions('growth', 1000),
+  { name: 'recovery', seconds: 300, diskBytes: 5 * diskBytesOf(RECOVERED_STORE), measure: recovery },
   { name: 'large', seconds: 960, diskBytes: diskBytesOf(LARGE_STORE), measure: large },
 ])
 
@@ -108,23 +107,24 @@ async function throughput({ programs, quick }: Context): Promise<Measurement> {
   return { markdown: tables.throughputTable(rows) }
 }
 
-async function tls({ programs, quick }: Context): Promise<Measurement> {
-  const size = quick ? '--rounds 1 --seconds 1 --warm-up 0' : '--rounds 3 --seconds 1 --warm-up 1'
-  const args = words(`--tls --ops put,get --in-flight 256 --keys 1000 ${size}`)
-  return { markdown: tables.tlsSentence(await programs.run<TlsResult>(LOAD, args)) }
-}
-
 async function failover({ programs, quick }: Context): Promise<Measurement> {
   const args = ['--dir', await programs.startCluster(), '--times', quick ? '1' : '3']
   return { markdown: tables.failoverTable(await programs.run<Outcome>('bench/availability/main.ts', args)) }
 }
 
 async function overload({ programs, quick }: Context): Promise<Measurement> {
-  const size = quick ? '--seconds 1 --scale 0.02' : '--seconds 10'
-  const args = words(`--only ${OVERLOAD_SCENARIOS.join()} --memory 512 --no-latency-check ${size}`)
+  const size = quick ? '--seconds 1 --scale 0.02 --only write-flood' : '--seconds 10'
+  const args = words(`--memory 512 --no-latency-check ${size}`)
   // A scenario that fails is a result too, and the table says what went wrong.
-  const summaries = await programs.run<Summary>('campaigns/overload/main.ts', args, [0, 1])
-  return { markdown: tables.overloadTable(summaries, OVERLOAD_SCENARIOS) }
+  const run = (...flags: string[]): Promise<Summary[]> =>
+    programs.run<Summary>('campaigns/overload/main.ts', [...args, ...flags], [0, 1])
+  const cold = await run('--only', 'write-flood-etcd')
+  const first = cold.map((summary) => ({
+    ...summary,
+    name: 'new-cluster',
+    title: `${summary.title}, on a new cluster`,
+  }))
+  return { markdown: tables.overloadTable([...first, ...(await run())], await run('--etcd')) }
 }
 
 async function fastWrites({ programs, quick }: Context): Promise<Measurement> {
@@ -151,6 +151,12 @@ function conditions(part: Part, seconds: number): Section {
     return { markdown: conditionsTable(result!) }
   }
   return { name: part, seconds, needsEtcd: true, measure }
+}
+
+async function recovery({ programs, quick }: Context): Promise<Measurement> {
+  const size = `--keys ${quick ? 5000 : RECOVERED_STORE.keys} --value-bytes ${RECOVERED_STORE.valueBytes}`
+  const args = words(`${size} --nodes 3 --only restart,replace,backup,archive --settle-seconds 3`)
+  return { markdown: tables.recoveryTable(await programs.run<tables.LargeStep>('bench/large/main.ts', args)) }
 }
 
 async function large({ programs, quick }: Context): Promise<Measurement> {

@@ -8,7 +8,6 @@ import type { Row } from '../measure.ts'
 import type { Summary } from '../overload-summary.ts'
 import { mediansOf } from '../rounds.ts'
 import { formatNumber, spreadOf } from '../statistics.ts'
-import type { TlsResult } from '../tls.ts'
 import { markdownTable } from './page.ts'
 
 /** The fields of a line from `npm run bench -- large --json` that the page uses. */
@@ -109,14 +108,6 @@ export function throughputTable(rows: readonly Row[]): string {
   return markdownTable(['In flight', ...levels.map(String)], body)
 }
 
-export function tlsSentence(results: readonly TlsResult[]): string {
-  const percent = (op: string): string => `${whole(100 * find(results, { op }).ratio)}%`
-  return (
-    `With TLS on all connections and ${results[0]?.inFlight} calls in flight, puts reach ${percent('put')} of ` +
-    `their plaintext throughput, and gets ${percent('get')}.`
-  )
-}
-
 export function failoverTable(outcomes: readonly Outcome[]): string {
   const rows = Object.entries(FAULTS).map(([round, name]) => [
     name,
@@ -125,15 +116,41 @@ export function failoverTable(outcomes: readonly Outcome[]): string {
   return markdownTable(['Fault', 'Median downtime (ms)'], rows)
 }
 
-export function overloadTable(summaries: readonly Summary[], scenarios: readonly string[]): string {
-  const rows = scenarios.map((name) => {
-    const { title, p99Ms, peakMiB, problems } = find(summaries, { name })
-    if (p99Ms === undefined) throw new Error(`${name}: ${problems.join(', ')}`)
-    return [title, whole(p99Ms), whole(peakMiB), problems.join(', ') || 'none']
+export function overloadTable(summaries: readonly Summary[], ofEtcd: readonly Summary[]): string {
+  const cellsOf = ({ p99Ms, peakMiB, problems }: Summary): string[] => [
+    p99Ms === undefined ? '' : whole(p99Ms),
+    whole(peakMiB),
+    problems[0] ?? 'none',
+  ]
+  const rows = summaries.map((summary) => {
+    const etcd = ofEtcd.find(({ name }) => name === summary.name)
+    return [summary.title, ...cellsOf(summary), ...(etcd ? cellsOf(etcd) : ['', '', 'not run'])]
   })
-  const table = markdownTable(['Heavy client', 'p99 (ms)', 'Peak memory (MiB)', 'Failures'], rows)
+  const rest = ['Memory (MiB)', 'First failure']
+  const table = markdownTable(['Heavy client', 'Balsa: p99 (ms)', ...rest, 'etcd: p99 (ms)', ...rest], rows)
   if (summaries.every(({ cgroup }) => cgroup)) return table
   return `${table}\n\nIn this run, the nodes knew their memory limit, but no cgroup enforced it.`
+}
+
+const RECOVERY_STEPS = {
+  'restart after kill -9': 'Restart a node after `kill -9`',
+  'replace a node': 'Replace a node',
+  backup: 'Take a backup',
+  'restore a backup': 'Restore one node from it',
+  'restore a backup, first start': 'Start the restored node',
+  "the archive's base": "Write the archive's base",
+  'restore the archive': 'Restore one node from the archive',
+}
+
+export function recoveryTable(steps: readonly LargeStep[]): string {
+  const { keys, valueBytes } = find(steps, { step: 'fill' })
+  return markdownTable(
+    [`Three nodes, ${whole(keys)} keys of ${whole(valueBytes)} bytes`, 'Time (s)'],
+    Object.entries(RECOVERY_STEPS).map(([step, name]) => [
+      name,
+      formatNumber(find(steps, { step }).seconds!),
+    ]),
+  )
 }
 
 export function largeTable(steps: readonly LargeStep[]): string {

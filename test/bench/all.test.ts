@@ -108,8 +108,14 @@ describe('the tables of the performance page', () => {
       cgroup: false,
       problems: ['n1 died'],
     }
-    assert.match(overloadTable([flood], ['a']), /\| Flood \| 120 \| 99 \| n1 died \|\n\n.*no cgroup/)
-    assert.throws(() => overloadTable([{ ...flood, p99Ms: undefined }], ['a']), /a: n1 died/)
+    assert.match(
+      overloadTable([flood], []),
+      /\| Flood \| 120 \| 99 \| n1 died \|.* not run \|\n\n.*no cgroup/,
+    )
+    assert.match(
+      overloadTable([flood], [{ ...flood, p99Ms: undefined }]),
+      /n1 died \| +\| 99 \| n1 died \|\n/,
+    )
   })
 
   it('show the highest memory use of any step of the large store', () => {
