@@ -5,7 +5,7 @@ import { type Lab, ROOT } from './lab.ts'
 /** The last release without a chart. */
 export const OLD_RELEASE = '0a3e9326'
 /** The latest release, whose chart is upgraded. */
-export const CHART_RELEASE = '20f94b7f'
+export const CHART_RELEASE = 'c1ab673b'
 
 export interface ImageOptions {
   /** Build with the Dockerfile, instead of packing the tree's build. */

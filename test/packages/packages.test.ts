@@ -72,7 +72,7 @@ describe('the packages', { skip: SKIP }, () => {
     const fromTarball = async (): Promise<void> => {
       await npm(clone, 'pack')
       await npm(clone, 'run', 'package')
-      await npm(light, 'install', join(clone, 'packages/balsa-client-0.3.0.tgz'))
+      await npm(light, 'install', join(clone, 'packages/balsa-client-0.4.0.tgz'))
     }
     const compilers = ['oldest@npm:typescript@5.4', 'newest@npm:typescript@latest', '@types/node@20']
     cpSync(join(clone, 'test/packages/runners'), runners, { recursive: true })
@@ -104,7 +104,7 @@ describe('the packages', { skip: SKIP }, () => {
   })
 
   it('are the same from a fresh clone, after a build, and from git', async () => {
-    const tarball = 'balsa-0.3.0.tgz'
+    const tarball = 'balsa-0.4.0.tgz'
     const installed = join(both, 'node_modules/balsa')
     await npm(installed, 'pack', '--ignore-scripts', '--pack-destination', both)
     const [fresh, built, cloned] = [clone, join(clone, 'packages'), both].map((each) =>
@@ -174,7 +174,7 @@ describe('the packages', { skip: SKIP }, () => {
     const cwd = folder('pnpm')
     writeFileSync(join(cwd, 'package.json'), '{}')
     writeFileSync(join(cwd, 'runtime.mjs'), RUNTIME_PROGRAM)
-    await run(cwd, 'add', '--offline', join(clone, 'packages/balsa-client-0.3.0.tgz'))
+    await run(cwd, 'add', '--offline', join(clone, 'packages/balsa-client-0.4.0.tgz'))
     const { stdout } = await execute(process.execPath, ['runtime.mjs', 'pnpm', ...endpoints], { cwd })
     assert.equal(stdout, RUNTIME_OUTPUT)
   })
