@@ -10,8 +10,12 @@ is_serve() {
   esac
 }
 
+if is_serve "$@"; then export MALLOC_ARENA_MAX="${MALLOC_ARENA_MAX:-2}"; fi
+
+# The program is beside the real file, but hints name the link that the user ran. PATH may lack readlink.
+BALSA_EXECUTABLE=$(command -p readlink -f -- "$0") || exit
+set -- "${BALSA_EXECUTABLE%/*/*}/lib/balsa/node" --max-semi-space-size=8 \
+  "${BALSA_EXECUTABLE%/*/*}/lib/balsa/dist/cli/main.js" "$@"
 case $0 in /*) BALSA_EXECUTABLE=$0 ;; *) BALSA_EXECUTABLE=$PWD/$0 ;; esac
 export BALSA_EXECUTABLE
-if is_serve "$@"; then export MALLOC_ARENA_MAX="${MALLOC_ARENA_MAX:-2}"; fi
-exec "${BALSA_EXECUTABLE%/*}/../lib/balsa/node" --max-semi-space-size=8 \
-  "${BALSA_EXECUTABLE%/*}/../lib/balsa/dist/cli/main.js" "$@"
+exec "$@"

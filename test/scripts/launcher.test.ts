@@ -1,11 +1,31 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs'
+import { copyFileSync, mkdirSync, realpathSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 describe("the Debian package's launcher", { skip: process.platform === 'win32' }, () => {
+  it('finds the program through any symbolic link, with nothing on the PATH', () => {
+    const cwd = realpathSync(temporaryDirectory())
+    const usr = join(cwd, 'my usr')
+    for (const path of ['bin', 'lib/balsa']) mkdirSync(join(usr, path), { recursive: true })
+    copyFileSync(new URL('../../scripts/release/launcher.sh', import.meta.url), join(usr, 'bin/balsa'))
+    writeFileSync(join(usr, 'lib/balsa/node'), '#!/bin/sh\necho "$BALSA_EXECUTABLE|$2|$3"', { mode: 0o755 })
+    const links = {
+      absolute: join(usr, 'bin/balsa'),
+      relative: 'my usr/bin/balsa',
+      chain: 'relative',
+      directory: 'my usr/bin',
+    }
+    for (const [name, target] of Object.entries(links)) symlinkSync(target, join(cwd, name))
+    for (const path of ['absolute', 'relative', 'chain', 'directory/balsa'])
+      assert.equal(
+        execFileSync('/bin/sh', [path, 'a b'], { cwd, env: { PATH: '/none' }, encoding: 'utf8' }),
+        `${cwd}/${path}|${usr}/lib/balsa/dist/cli/main.js|a b\n`,
+      )
+  })
+
   it('limits the allocator only for a node, and leaves other variables alone', () => {
     const cwd = temporaryDirectory()
     for (const path of ['bin', 'lib/balsa']) mkdirSync(join(cwd, path), { recursive: true })
