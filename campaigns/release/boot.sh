@@ -1,17 +1,19 @@
 #!/bin/bash
-# boot.sh PACKAGE_ROOT
+# boot.sh DIRECTORY USR
 # Becomes systemd, as the first process of new mount, PID, network, UTS, IPC and cgroup namespaces. Its machine has
-# this one's /usr, read-only and with the installed package on top, and no units but the package's.
+# a private, writable view of USR, no packages and no services. DIRECTORY is an empty mount point.
 set -euo pipefail
 [ $$ = 1 ] || { echo 'boot.sh needs its own namespaces' >&2; exit 2; }
-package=$1
-mkdir "$package/root"
-mount -t tmpfs -o mode=755 none "$package/root"
-cd "$package/root"
-mkdir -p usr etc/systemd/system units var/{lib,cache,tmp} tmp run proc sys dev root home old
+mount -t tmpfs -o mode=755 none "$1"
+cd "$1"
+mkdir -p usr etc/systemd/system overlay/{upper,work} var/{lib/dpkg,cache,log,tmp} tmp run proc sys dev root home old
 chmod 1777 tmp var/tmp
 for name in bin sbin lib lib64; do ln -s "usr/$name" "$name"; done
-mount -t overlay -o "ro,lowerdir=$package/usr:/usr" none usr
+mount -t overlay -o "lowerdir=$2,upperdir=overlay/upper,workdir=overlay/work" none usr
+units=usr/lib/systemd/system
+mount -t tmpfs -o mode=755 none $units
+# A container's image has a policy, and a server has none.
+rm -f usr/sbin/policy-rc.d
 
 # systemd would tune the kernel if it could.
 mount -t proc none proc
@@ -27,11 +29,10 @@ cp -a /dev/{null,zero,full,random,urandom,tty} dev/
 echo 'root:x:0:0::/root:/bin/sh' >etc/passwd
 echo 'root:x:0:' >etc/group
 printf 'passwd: files systemd\ngroup: files systemd\n' >etc/nsswitch.conf
-for name in sysinit basic multi-user; do echo '[Unit]' >"units/$name.target"; done
-ln -s multi-user.target units/default.target
-cp usr/lib/systemd/system/balsa.service units/
+for name in sysinit basic multi-user; do echo '[Unit]' >"$units/$name.target"; done
+ln -s multi-user.target $units/default.target
 
 pivot_root . old
 umount --lazy /old
-exec env -i container=balsa SYSTEMD_UNIT_PATH=/etc/systemd/system:/units SYSTEMD_GENERATOR_PATH=/none \
+exec env -i container=balsa SYSTEMD_UNIT_PATH=/etc/systemd/system:/$units SYSTEMD_GENERATOR_PATH=/none \
   SYSTEMD_ENVIRONMENT_GENERATOR_PATH=/none /usr/lib/systemd/systemd

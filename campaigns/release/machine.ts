@@ -78,6 +78,6 @@ export async function installPackage(
 ): Promise<string> {
   for (const name of ['info', 'updates']) mkdirSync(join(root, 'var/lib/dpkg', name), { recursive: true })
   const dpkg = ['dpkg', `--root=${root}`, `--log=${root}/log`, '--force-depends', '--force-not-root'] as const
-  await run([...dpkg, '--install', file])
+  await run([...dpkg, '--force-script-chrootless', '--install', file])
   return root
 }

@@ -23,7 +23,9 @@ import {
   version,
   work,
 } from './machine.ts'
-import { bootObstacle, runUnit, verifyUnit } from './systemd.ts'
+import { bootObstacle } from './boot.ts'
+import { checkIntegration, lint, previousPackage } from './debian.ts'
+import { replacePackage, runExecutable, runPackage, verifyUnit } from './systemd.ts'
 import { PREVIOUS } from './previous.ts'
 import { upgrade } from './upgrade.ts'
 
@@ -79,6 +81,18 @@ const STEPS: readonly Step[] = [
   },
   { name: 'deb', title: 'the Debian package', run: usePackage },
   {
+    name: 'lintian',
+    title: 'lintian finds no error in it',
+    run: lint,
+    obstacle: () => !succeeds(['lintian', '--version']) && 'install lintian',
+  },
+  {
+    name: 'deb-files',
+    title: 'its manual page, completions, needrestart rule and version',
+    run: checkIntegration,
+    obstacle: () => !succeeds(['man', '--version']) && 'install man-db',
+  },
+  {
     name: 'unit',
     title: 'systemd-analyze accepts its unit',
     run: verifyUnit,
@@ -86,8 +100,20 @@ const STEPS: readonly Step[] = [
   },
   {
     name: 'systemd',
-    title: 'systemd runs the package and the executable in the sandbox of the unit',
-    run: runUnit,
+    title: 'systemd runs the executable in the sandbox of the unit',
+    run: () => runExecutable(flags.usr),
+    obstacle: bootObstacle,
+  },
+  {
+    name: 'deb-install',
+    title: 'installation, removal and purge under systemd',
+    run: () => runPackage(flags.usr),
+    obstacle: bootObstacle,
+  },
+  {
+    name: 'deb-replace',
+    title: 'an upgrade and a downgrade under systemd',
+    run: async () => replacePackage(flags.usr, await previousPackage(flags.old)),
     obstacle: bootObstacle,
   },
   { name: 'image', title: 'the image', run: useImage, obstacle: imageObstacle },
@@ -95,7 +121,7 @@ const STEPS: readonly Step[] = [
   {
     name: 'upgrade',
     title: 'an upgrade and a rollback of the Debian package, under writes',
-    run: () => upgrade(flags.old),
+    run: async () => upgrade(await previousPackage(flags.old)),
   },
   {
     name: 'arm64-node',
@@ -118,11 +144,17 @@ const command = new Command('npm run campaign -- release')
   .option('--old <directory>', `a built tree of ${PREVIOUS.commit} (default: build it from Git)`, (path) =>
     resolve(path),
   )
+  .option(
+    '--usr <directory>',
+    "boot another Debian release's /usr, to test its systemd",
+    (path) => resolve(path),
+    '/usr',
+  )
   .addHelpText(
     'after',
     `\nSteps:\n${STEPS.map(({ name, title }) => `  ${name.padEnd(16)}${title}`).join('\n')}`,
   )
-const flags = command.parse().opts<{ only?: string; built?: true; old?: string }>()
+const flags = command.parse().opts<{ only?: string; built?: true; old?: string; usr: string }>()
 
 /** A node that stores, locks, serves its console, makes a backup, and has its data after `kill -9`. */
 async function useNode(name: string, program: Program): Promise<void> {

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { INSTALL_MS, run } from '../../test/support/programs.ts'
 
-export const PREVIOUS = { commit: 'c1ab673b', level: 11 }
+export const PREVIOUS = { version: '0.3.0', commit: 'c1ab673b', level: 11 }
 
 /** Builds the previous release from Git, in a subdirectory of `dir`, and returns that. */
 export async function buildPrevious(dir: string): Promise<string> {

@@ -1,9 +1,7 @@
 // Three machines whose Debian package is upgraded and rolled back, while clients with all kinds of tokens write.
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
-import { cpSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { programFiles } from '../../scripts/release/contents.mjs'
 import { BalsaClient } from '../../src/index.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { untilArchived } from '../../test/recorded/installation.ts'
@@ -21,15 +19,10 @@ import {
   work,
 } from './machine.ts'
 import { keepLoggingIn } from './logins.ts'
-import { buildPrevious, PREVIOUS } from './previous.ts'
+import { PREVIOUS } from './previous.ts'
 
-/**
- * Upgrades with the level held, rolls back, and upgrades for good. No write may fail or be repeated.
- *
- * @param oldTree a build of the previous release. Default: it is built from Git.
- */
-export async function upgrade(oldTree: string | undefined): Promise<void> {
-  const oldPackage = await packageOf(oldTree ?? (await buildPrevious(work)))
+/** Upgrades with the level held, rolls back, and upgrades for good. No write may fail or be repeated. */
+export async function upgrade(oldPackage: string): Promise<void> {
   await using provider = await IdentityProvider.start()
   await using cluster = await Machines.start(oldPackage)
   const { balsa, endpoints, roots } = cluster
@@ -132,15 +125,4 @@ class Machines implements AsyncDisposable {
       BARE,
     )
   }
-}
-
-/** This release's package with the program of another build, which is much quicker than building that whole release. */
-async function packageOf(tree: string): Promise<string> {
-  const contents = join(work, 'previous-package')
-  const program = join(contents, 'usr/lib/balsa')
-  await run(['dpkg-deb', '--raw-extract', DEBIAN_PACKAGE, contents])
-  for (const part of ['dist', 'protos', 'node_modules']) rmSync(join(program, part), { recursive: true })
-  for (const file of programFiles(tree, 'x64')) cpSync(join(tree, file), join(program, file))
-  await run(['dpkg-deb', '-Znone', '--build', contents])
-  return `${contents}.deb`
 }

@@ -21,6 +21,7 @@ const PACKAGES = {
   h2load: { program: 'h2load', debian: 'nghttp2-client' },
   haproxy: { program: 'haproxy', debian: 'haproxy' },
   helm: { program: 'helm', conda: 'kubernetes-helm' },
+  lintian: { program: 'lintian', debian: 'lintian' },
   maven: { program: 'mvn', debian: 'maven default-jdk-headless' },
   nginx: { program: 'nginx', debian: 'nginx' },
   postgresql: { program: 'pg_createcluster', debian: 'postgresql' },

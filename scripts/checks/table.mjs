@@ -79,7 +79,7 @@ export const CHECKS = [
   check('browser', 80, 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
   check('packages', 205, 'packages and examples that fail once installed', 'npm test -- test/packages examples/ --timeout 400'),
   check('site', 240, 'broken links, search and layout on the website', 'npm test -- test/site --timeout 900', { gate: 'change', needs: ['chromium'], usesOwnNode: true }),
-  check('release', 900, 'executables and packages that fail once downloaded', campaign('release'), { gate: 'change', needs: ['qemu', 'systemd'], usesOwnNode: true, needsCommit: true }),
+  check('release', 900, 'executables and packages that fail once downloaded', campaign('release'), { gate: 'change', needs: ['qemu', 'systemd', 'lintian'], usesOwnNode: true, needsCommit: true }),
   check('docker', 600, 'bugs in the image and the Compose files', 'bash .ci/docker', { usesOwnNode: true }),
   check('kubernetes', 625, 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,upgrade,lose-majority'), KUBERNETES),
   check('kubernetes-rollouts', 490, 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), KUBERNETES),
