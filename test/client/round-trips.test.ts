@@ -1,4 +1,4 @@
-// Counts the round trips that the simulator cannot: see also test/campaigns/sim/round-trips.test.ts.
+// Counts the round trips that the simulator cannot: see also test/campaigns/sim/round-trips.slow.test.ts.
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { STORE_COMMANDS } from '../../src/cli/commands/keys/store.ts'

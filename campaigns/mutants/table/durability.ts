@@ -122,7 +122,7 @@ export const DURABILITY: readonly Mutant[] = [
         replace: `    if (disk.path === '') await rollBackUnfinished(database)\n`,
       },
     ],
-    caughtBy: tests('storage/checkpoint-crash'),
+    caughtBy: tests('storage/checkpoint-crash.slow'),
   },
   {
     name: 'unfinished-row-stays',
@@ -134,7 +134,7 @@ export const DURABILITY: readonly Mutant[] = [
         replace: `    gt: numberedKey(Prefix.Row, lastRow + 1),\n`,
       },
     ],
-    caughtBy: tests('storage/checkpoint-crash'),
+    caughtBy: tests('storage/checkpoint-crash.slow'),
   },
   {
     name: 'sessions-before-their-checkpoint',
@@ -147,7 +147,7 @@ export const DURABILITY: readonly Mutant[] = [
         replace: `early: [...rows, ...sessions], final: final()`,
       },
     ],
-    caughtBy: tests('storage/checkpoint-crash'),
+    caughtBy: tests('storage/checkpoint-crash.slow'),
   },
   {
     name: 'scan-sees-half-a-checkpoint',

@@ -1,7 +1,7 @@
 import { simulation, tests, type Mutant } from '../mutant.ts'
 
 const HISTORY = tests('kv/past', 'kv/past-model.slow')
-const CLEANING = tests('kv/rows/cleaning')
+const CLEANING = tests('kv/rows/cleaning.slow')
 
 /** Bugs in historical reads, history compaction and row cleaning. */
 export const COMPACTION: readonly Mutant[] = [

@@ -145,7 +145,7 @@ export const JOBS: readonly Mutant[] = [
         replace: 'held.renewAt < 0',
       },
     ],
-    caughtBy: tests('campaigns/sim/round-trips'),
+    caughtBy: tests('campaigns/sim/round-trips.slow'),
   },
   {
     name: 'locks-unanswered-join-kept',
@@ -157,7 +157,7 @@ export const JOBS: readonly Mutant[] = [
         replace: 'if (error.outcomeUnknown && ttlMs < 0)',
       },
     ],
-    caughtBy: tests('campaigns/sim/round-trips'),
+    caughtBy: tests('campaigns/sim/round-trips.slow'),
   },
   {
     name: 'jobs-claim-ignores-named-lock',
@@ -181,7 +181,7 @@ export const JOBS: readonly Mutant[] = [
         replace: 'rememberMs',
       },
     ],
-    caughtBy: tests('campaigns/sim/round-trips'),
+    caughtBy: tests('campaigns/sim/round-trips.slow'),
   },
   {
     name: 'lock-service-late-cleanup',
@@ -193,7 +193,7 @@ export const JOBS: readonly Mutant[] = [
         replace: '[wasCreatedAt(key, token)]',
       },
     ],
-    caughtBy: tests('api/balsa/locks'),
+    caughtBy: tests('api/balsa/locks.slow'),
   },
   {
     name: 'lock-service-busy-withdraws-held-lock',
@@ -201,7 +201,7 @@ export const JOBS: readonly Mutant[] = [
     edits: [
       { file: 'src/api/queue/key-queue.ts', find: '...isBlocked]', replace: '...isBlocked.slice(0, 0)]' },
     ],
-    caughtBy: tests('api/balsa/locks'),
+    caughtBy: tests('api/balsa/locks.slow'),
   },
   {
     name: 'lock-service-extra-permit',
@@ -249,7 +249,7 @@ export const JOBS: readonly Mutant[] = [
         replace: 'token })]',
       },
     ],
-    caughtBy: tests('api/balsa/locks'),
+    caughtBy: tests('api/balsa/locks.slow'),
   },
   {
     name: 'lock-service-repeated-finish-reports-loss',
@@ -257,7 +257,7 @@ export const JOBS: readonly Mutant[] = [
     edits: [
       { file: 'src/api/balsa/locks/finish-job.ts', find: 'end.modRevision - 1', replace: 'end.modRevision' },
     ],
-    caughtBy: tests('api/balsa/locks'),
+    caughtBy: tests('api/balsa/locks.slow'),
   },
   {
     name: 'jobs-mirror-keeps-deleted-keys',

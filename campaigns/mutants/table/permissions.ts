@@ -12,7 +12,7 @@ export const PERMISSIONS: readonly Mutant[] = [
         replace: `  for (const step of otherwise.length > 0 ? then : [...then]) add(step)\n`,
       },
     ],
-    caughtBy: tests('api/balsa/access-control'),
+    caughtBy: tests('api/balsa/access-control.slow'),
   },
   {
     name: 'sessions-of-others',

@@ -128,6 +128,6 @@ export const READS: readonly Mutant[] = [
         replace: `deps.guard`,
       },
     ],
-    caughtBy: tests('replica/regions'),
+    caughtBy: tests('replica/regions.slow'),
   },
 ]

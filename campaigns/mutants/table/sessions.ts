@@ -230,7 +230,7 @@ export const SESSIONS: readonly Mutant[] = [
         replace: ``,
       },
     ],
-    caughtBy: tests('replica/quick-start'),
+    caughtBy: tests('replica/quick-start.slow'),
   },
   {
     name: 'change-lost-during-checkpoint',

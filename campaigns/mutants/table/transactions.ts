@@ -75,6 +75,6 @@ export const TRANSACTIONS: readonly Mutant[] = [
         replace: `true`,
       },
     ],
-    caughtBy: tests('kv/range-model'),
+    caughtBy: tests('kv/range-model.slow'),
   },
 ]

@@ -1,4 +1,4 @@
-// A program that prints the function calls of single requests as JSON, for call-budget.test.ts. It needs its own process,
+// A program that prints the function calls of single requests as JSON, for call-budget.slow.test.ts. It needs its own process,
 // because coverage names files only if they are not bundled.
 import { Session } from 'node:inspector'
 import type { Clock } from '../../../src/clock.ts'
