@@ -62,7 +62,8 @@ describe('the documentation', () => {
 
   it('links from packaged pages only to packaged files', () => {
     const { files } = JSON.parse(textOf('package.json')) as { files: string[] }
-    const isPackaged = (path: string) => [...files, 'README.md', 'LICENSE'].includes(path.split(sep)[0]!)
+    const isPackaged = (path: string) =>
+      [...files, 'README.md', 'LICENSE'].some((file) => (path + sep).startsWith(join(file) + sep))
     const outside = pages
       .filter((page) => isPackaged(join(page)))
       .flatMap((page) =>

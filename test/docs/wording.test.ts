@@ -1,0 +1,92 @@
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { join, posix } from 'node:path'
+import { describe, it } from 'node:test'
+import { Command } from 'commander'
+import { addGlobalOptions } from '../../src/cli/global-options.ts'
+import { Level } from '../../src/wire/feature-level.ts'
+import { linksOf } from './links.ts'
+
+const ROOT = join(import.meta.dirname, '../..')
+
+const PAGES = execFileSync('git', ['ls-files', '*.md'], { cwd: ROOT, encoding: 'utf8' })
+  .split('\n')
+  .filter((page) => page !== '' && !page.startsWith('test/') && existsSync(join(ROOT, page)))
+
+/** Seven or more hexadecimal digits, with both a letter and a digit, that are not part of a version or a path. */
+const COMMIT = /(?<![\w+/-])(?=\d*[a-f])(?=[a-f]*\d)(?:[\da-f]{7,12}|[\da-f]{40})\b/g
+
+const BRITISH = [
+  /\b(?:behavi|col|fav|flav|hon|lab|neighb)our\w*/gi,
+  /\b\w*(?:author|custom|initial|linear|maxim|minim|normal|optim|organ|recogn|serial|summar|synchron)is(?:e|ing|a)\w*/gi,
+  /\b(?:acknowledgements?|afterwards|analyse|artefacts?|catalogue|centres?|grey|licences?|towards|whilst)\b/gi,
+  // In capitals, CANCELLED is a gRPC status.
+  /\b(?:[Cc]ancel|[Ll]abel|[Mm]odel|[Ss]ignal|[Tt]ravel)l(?:ed|ing)\b/g,
+]
+
+const NUMBERED_LEVEL = /\blevel(?:\]\([^)]*\))?\s+(?:(?:is|of|below|above)\s+)*\d+/gi
+
+function textOf(page: string): string {
+  return readFileSync(join(ROOT, page), 'utf8')
+}
+
+function sectionOf(page: string, heading: string): string {
+  const sections = textOf(page).split(/^## /m)
+  const section = sections.find((each) => each.startsWith(`${heading}\n`))
+  assert.ok(section, `${page} has no section "${heading}"`)
+  return section
+}
+
+/** Each match with its page, except in the `exempt` text. */
+function matchesOf(pattern: RegExp, pages: readonly string[], exempt = ''): string[] {
+  return pages.flatMap((page) =>
+    Array.from(textOf(page).replace(exempt, '').matchAll(pattern), ([match]) => `${page}: ${match}`),
+  )
+}
+
+describe('the manual', () => {
+  it('names commits only in the table of versions, and beside measurements', () => {
+    const pages = PAGES.filter((page) => page !== 'docs/performance.md')
+    assert.deepEqual(matchesOf(COMMIT, pages, sectionOf('CHANGELOG.md', 'Versions')), [])
+  })
+
+  it('gives every recorded release a version', () => {
+    const recorded = readdirSync(join(ROOT, 'test/recorded/releases')).join(' ').match(COMMIT)
+    assert.ok(recorded)
+    for (const commit of recorded) assert.ok(sectionOf('CHANGELOG.md', 'Versions').includes(commit), commit)
+  })
+
+  it('uses American spelling', () => {
+    for (const pattern of BRITISH) assert.deepEqual(matchesOf(pattern, PAGES), [])
+  })
+
+  it('has the rules for feature levels only in the upgrade section', () => {
+    // The reference is generated from the .proto files, which state the level of each field.
+    const pages = PAGES.filter((page) => !['CHANGELOG.md', 'docs/api-reference.md'].includes(page))
+    assert.deepEqual(matchesOf(NUMBERED_LEVEL, pages, sectionOf('docs/operations.md', 'Upgrade')), [])
+  })
+
+  it('describes every feature level there', () => {
+    const rows = sectionOf('docs/operations.md', 'Upgrade').matchAll(/^\| +(\d+) \|/gm)
+    assert.deepEqual([Level.First, ...Array.from(rows, ([, level]) => Number(level))], Object.values(Level))
+  })
+
+  it('describes every global option', () => {
+    const program = new Command()
+    addGlobalOptions(program)
+    const rows = sectionOf('docs/cli.md', 'Global options').matchAll(/^\| `(--[\w-]+)/gm)
+    assert.deepEqual(
+      Array.from(rows, ([, flag]) => flag),
+      program.options.filter(({ hidden }) => !hidden).map(({ long }) => long),
+    )
+  })
+
+  it('lists the pages outside docs in its index too', () => {
+    const listed = linksOf(textOf('docs/README.md')).map(({ path }) => posix.join('docs', path))
+    assert.deepEqual(
+      PAGES.filter((page) => !page.startsWith('docs/') && !listed.includes(page)),
+      [],
+    )
+  })
+})
