@@ -7,7 +7,8 @@ import { clusterFile } from '../../test/cli/support/local-cluster.ts'
 import { followTutorial } from '../../test/docs/support/tutorial.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { until } from '../../test/support/until.ts'
-import { mountObstacle, refuseSharedDirectory, useBadMounts } from './cache.ts'
+import { mountObstacle, refuseSharedDirectory, removeOldCache, repairCache, useBadMounts } from './cache.ts'
+import { useNodeOptions } from './environment.ts'
 import { imageObstacle, isImage, startEngine, useImage } from './image.ts'
 import {
   Background,
@@ -71,6 +72,13 @@ const STEPS: readonly Step[] = [
     name: 'tutorial',
     title: 'the tutorial',
     run: () => followTutorial({ program: [executable('x64')], env: BARE }),
+  },
+  { name: 'options', title: "an application's NODE_OPTIONS", run: () => useNodeOptions(executable('x64')) },
+  { name: 'repair', title: 'concurrent starts with an empty or damaged cache', run: repairCache },
+  {
+    name: 'old-cache',
+    title: "a node's cache in the temporary directory, and its removal",
+    run: removeOldCache,
   },
   { name: 'shared', title: 'a cache directory that others can write to', run: refuseSharedDirectory },
   {
@@ -219,6 +227,7 @@ async function followHints(name: string, program: string, typed = quote(program)
 async function usePackage(): Promise<void> {
   const balsa = join(await installPackage(), 'usr/bin/balsa')
   await useNode('deb', [balsa])
+  await useNodeOptions(balsa)
   await followHints('deb-hints', balsa, 'balsa', { ...BARE, PATH: `${BARE.PATH}:${dirname(balsa)}` })
 }
 
@@ -271,15 +280,21 @@ function emulateTutorial(): Promise<void> {
 }
 
 async function buildTwice(): Promise<void> {
-  const build = async (): Promise<string[]> => {
-    await run(['npm', 'run', 'build', '--', '--force'], process.env, ROOT)
-    const output = await run(['npm', 'run', 'release'], process.env, ROOT)
-    const sums = readFileSync(join(RELEASE, 'SHA256SUMS'), 'utf8').split('\n')
+  const build = async (root: string, script: string): Promise<string[]> => {
+    const output = await run(['sh', '-ec', script, ROOT], process.env, root)
+    const sums = readFileSync(join(root, 'release', 'SHA256SUMS'), 'utf8').split('\n')
     assert.equal(sums.some(isImage), succeeds(['docker', 'info']))
     assert.equal(sums.some(isImage), !output.includes('the image was left out, because'))
     return sums.filter((line) => !isImage(line))
   }
-  assert.deepEqual(await build(), await build())
+  const clone = join(work, 'another clone')
+  mkdirSync(clone)
+  const differently = `umask 077
+    git clone --quiet "$0" .
+    mkdir .cache
+    ln -s "$0/.cache/tools" .cache/tools
+    TZ=Pacific/Kiritimati LC_ALL=tr_TR.UTF-8 npm run release`
+  assert.deepEqual(await build(ROOT, 'npm run release'), await build(clone, differently))
 }
 
 async function checkLists(): Promise<void> {

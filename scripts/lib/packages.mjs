@@ -1,16 +1,21 @@
 import {
+  chmodSync,
   copyFileSync,
+  cpSync,
   existsSync,
+  lstatSync,
   mkdirSync,
   mkdtempSync,
+  readdirSync,
   readFileSync,
   rmSync,
+  statSync,
   writeFileSync,
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
 import { bundleClient, hasTypes } from './bundles.mjs'
-import { buildProblem, runNpm, setUp } from './setup.mjs'
+import { buildProblem, commitOf, runNpm, setUp } from './setup.mjs'
 
 /** The pages in `balsa-client`, with their titles. All of them would not fit in its 1 MB. */
 const CLIENT_PAGES = {
@@ -50,15 +55,46 @@ export async function writePackages(root) {
   if (!(await prepare(root))) return false
   const tarballs = join(root, 'packages')
   mkdirSync(tarballs, { recursive: true })
-  const client = mkdtempSync(join(tmpdir(), 'balsa-client-'))
-  try {
-    await writeClient(root, client)
-    const pack = ['pack', '--ignore-scripts', '--loglevel=error', '--pack-destination', tarballs]
-    for (const dir of [root, client]) if ((await runNpm(pack, dir)) !== 0) return false
-    return true
-  } finally {
-    rmSync(client, { recursive: true })
+  const pack = ['pack', '--ignore-scripts', '--loglevel=error', '--pack-destination', tarballs]
+  for (const write of [writeServer, writeClient]) {
+    const dir = mkdtempSync(join(tmpdir(), 'balsa-package-'))
+    try {
+      await write(root, dir)
+      // npm records each file's mode, which depends on the umask of the checkout and of the build.
+      for (const path of readdirSync(dir, { recursive: true, encoding: 'utf8' }))
+        chmodSync(join(dir, path), statSync(join(dir, path)).mode & 0o100 ? 0o755 : 0o644)
+      if ((await runNpm(pack, dir)) !== 0) return false
+    } finally {
+      rmSync(dir, { recursive: true })
+    }
   }
+  return true
+}
+
+/**
+ * The files and directories that the `balsa` package is made from.
+ *
+ * @param {string} root
+ */
+export function packagedPaths(root) {
+  /** @type {string[]} */
+  const files = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')).files
+  return ['package.json', 'README.md', 'LICENSE', ...files.filter((path) => !path.startsWith('!'))]
+}
+
+/**
+ * Writes the files of `balsa`.
+ *
+ * @param {string} root
+ * @param {string} dir
+ */
+function writeServer(root, dir) {
+  // npm leaves out links too.
+  const filter = (/** @type {string} */ path) => !lstatSync(path).isSymbolicLink()
+  for (const path of packagedPaths(root))
+    cpSync(join(root, path), join(dir, path), { recursive: true, filter })
+  // The build may be that of an earlier commit with the same sources.
+  writeFileSync(join(dir, 'dist', 'commit'), commitOf(root))
 }
 
 /**

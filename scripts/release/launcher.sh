@@ -2,19 +2,35 @@
 # The `balsa` of the Debian package. It has no variables of its own, because the command of `balsa lock` could inherit them.
 
 # Every option before the command except --json takes a value.
-is_serve() {
+command_of() {
   case $1 in
-    --json | --*=* | --) shift && is_serve "$@" ;;
-    --*) [ $# -gt 2 ] && shift 2 && is_serve "$@" ;;
-    *) [ "$1" = serve ] ;;
+    --json | --*=* | --) shift && command_of "$@" ;;
+    --*) [ $# -gt 2 ] && shift 2 && command_of "$@" ;;
+    *) echo "$1" ;;
   esac
 }
 
-if is_serve "$@"; then export MALLOC_ARENA_MAX="${MALLOC_ARENA_MAX:-2}"; fi
+# NODE_OPTIONS is usually meant for an application and its own Node.js. node-options.mjs has the same lists.
+accepted_options() {
+  case $(command_of "$@") in serve | cluster | restore | archive | check) ;; *) return ;; esac
+  for word in $BALSA_SAVED_NODE_OPTIONS; do
+    case $word in
+      --max*= | --max*=*[!0-9]*) ;;
+      --max[-_]old[-_]space[-_]size=* | --max[-_]old[-_]space[-_]size-percentage=*) echo "$word" ;;
+      --inspect-port=* | --dns-result-order=*) echo "$word" ;;
+      --enable-source-maps | --use-openssl-ca | --use-system-ca) echo "$word" ;;
+    esac
+  done
+}
+
+# The program puts the variable back.
+if [ -n "$NODE_OPTIONS" ]; then export BALSA_SAVED_NODE_OPTIONS="$NODE_OPTIONS" && unset NODE_OPTIONS; fi
+set -f
+if [ "$(command_of "$@")" = serve ]; then export MALLOC_ARENA_MAX="${MALLOC_ARENA_MAX:-2}"; fi
 
 # The program is beside the real file, but hints name the link that the user ran. PATH may lack readlink.
 BALSA_EXECUTABLE=$(command -p readlink -f -- "$0") || exit
-set -- "${BALSA_EXECUTABLE%/*/*}/lib/balsa/node" --max-semi-space-size=8 \
+set -- "${BALSA_EXECUTABLE%/*/*}/lib/balsa/node" --max-semi-space-size=8 $(accepted_options "$@") \
   "${BALSA_EXECUTABLE%/*/*}/lib/balsa/dist/cli/main.js" "$@"
 case $0 in /*) BALSA_EXECUTABLE=$0 ;; *) BALSA_EXECUTABLE=$PWD/$0 ;; esac
 export BALSA_EXECUTABLE

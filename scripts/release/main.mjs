@@ -9,6 +9,7 @@ import {
   mkdtempSync,
   readdirSync,
   readFileSync,
+  realpathSync,
   renameSync,
   rmSync,
   writeFileSync,
@@ -16,8 +17,12 @@ import {
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { gzipSync } from 'node:zlib'
-import { writePackages } from '../lib/packages.mjs'
+import { crc32, gzipSync } from 'node:zlib'
+import { buildSync } from 'esbuild'
+import { packagedPaths, writePackages } from '../lib/packages.mjs'
+import { setUp } from '../lib/setup.mjs'
+import { START } from './cache.mjs'
+import { changesIn } from './changes.mjs'
 import { componentsOf, noticesOf, programFiles, readJson, sbomOf } from './contents.mjs'
 import { writeDebianPackage } from './debian.mjs'
 
@@ -46,7 +51,14 @@ export async function writeRelease() {
     console.error(`balsa: cannot build a release: ${problem}`)
     return false
   }
-  if (!(await writePackages(ROOT))) return false
+  // Compressed files depend on the version of zlib.
+  const node = realpathSync(join(nodePackage(process.arch), 'bin', 'node'))
+  if (process.execPath !== node)
+    return (
+      spawnSync(node, [join(ROOT, 'scripts', 'bootstrap.mjs'), 'release'], { stdio: 'inherit' }).status === 0
+    )
+  // An existing build may name an earlier commit, or come from earlier build scripts.
+  if (!(await setUp(ROOT, { rebuild: true })) || !(await writePackages(ROOT))) return false
   const work = mkdtempSync(join(tmpdir(), 'balsa-release-'))
   mkdirSync(join(ROOT, '.cache'), { recursive: true })
   const out = mkdtempSync(join(ROOT, '.cache', 'release-'))
@@ -68,8 +80,8 @@ function obstacle() {
     return 'it needs Linux on x64 or arm64'
   const missing = ['git', 'tar', 'dpkg-deb'].find((program) => spawnSync(program, ['--version']).status !== 0)
   if (missing !== undefined) return `install ${missing}`
-  const { status, stdout } = spawnSync('git', ['status', '--porcelain'], { cwd: ROOT })
-  return status === 0 && stdout.length === 0 ? undefined : 'it needs a Git clone with no uncommitted changes'
+  const sources = packagedPaths(ROOT).filter((path) => path !== 'dist')
+  return changesIn(ROOT, sources)
 }
 
 /** @param {string} work @param {string} out */
@@ -78,12 +90,13 @@ function writeArtifacts(work, out) {
   for (const name of ['balsa', 'balsa-client'])
     copyFileSync(join(ROOT, 'packages', `${name}-${version}.tgz`), join(out, `${name}-${version}.tgz`))
   const fixed = [
+    '--format=gnu',
     '--sort=name',
     `--mtime=@${epoch}`,
     '--owner=0',
     '--group=0',
     '--numeric-owner',
-    '--mode=u=rwX,go=rX',
+    '--mode=u=rwX,go=rX,a-s',
   ]
   const chart = run('tar', [...fixed, '-cf', '-', '-C', 'deploy/helm', 'balsa'])
   writeFileSync(join(out, `balsa-chart-${version}.tgz`), gzipSync(chart))
@@ -121,18 +134,23 @@ function writeArtifacts(work, out) {
 /** @param {ReadonlyMap<string, Buffer>} program @param {string} arch @param {string} work @param {string} target */
 function writeExecutable(program, arch, work, target) {
   // Only a file can import ES modules.
-  const files = new Map(program).set('start.cjs', Buffer.from("import('./dist/cli/main.js')\n"))
+  const files = new Map([[START, Buffer.from("import('./dist/cli/main.js')\n")], ...program])
   const content = gzipSync(Buffer.concat([...files.values()]))
-  const list = JSON.stringify(Array.from(files, ([path, { length }]) => [path, length]))
-  const assets = {
-    content,
-    files: list,
-    id: `${version}-${sha256(Buffer.concat([content, Buffer.from(list)])).slice(0, 16)}`,
-  }
+  const list = Array.from(files, ([path, bytes]) => [path, bytes.length, crc32(bytes)])
+  const hash = sha256(Buffer.concat([content, Buffer.from(JSON.stringify(list))]))
+  const assets = { content, index: JSON.stringify({ id: `${version}-${hash.slice(0, 16)}`, files: list }) }
   for (const [name, bytes] of Object.entries(assets)) writeFileSync(join(work, name), bytes)
-  copyFileSync(new URL('launcher.cjs', import.meta.url), join(work, 'balsa.cjs'))
+  buildSync({
+    absWorkingDir: ROOT,
+    entryPoints: ['scripts/release/launcher.mjs'],
+    outfile: join(work, 'balsa.cjs'),
+    bundle: true,
+    platform: 'node',
+  })
   const config = {
     ...{ main: 'balsa.cjs', output: 'blob', disableExperimentalSEAWarning: true, execArgv: [SEMI_SPACE] },
+    // Ignores NODE_OPTIONS; see node-options.mjs.
+    execArgvExtension: 'none',
     assets: Object.fromEntries(Object.keys(assets).map((name) => [name, name])),
   }
   writeFileSync(join(work, 'sea.json'), JSON.stringify(config))

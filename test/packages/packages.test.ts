@@ -1,7 +1,16 @@
 import assert from 'node:assert/strict'
 import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import {
+  chmodSync,
+  cpSync,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { after, before, describe, it, type TestContext } from 'node:test'
@@ -71,6 +80,8 @@ describe('the packages', { skip: SKIP }, () => {
     for (const each of [light, both, tools]) writeFileSync(join(each, 'package.json'), '{}')
     const fromTarball = async (): Promise<void> => {
       await npm(clone, 'pack')
+      // As under a strict umask.
+      for (const file of ['LICENSE', 'dist/index.cjs']) chmodSync(join(clone, file), 0o600)
       await npm(clone, 'run', 'package')
       await npm(light, 'install', join(clone, 'packages/balsa-client-0.4.0.tgz'))
     }
@@ -111,6 +122,7 @@ describe('the packages', { skip: SKIP }, () => {
       readFileSync(join(each, tarball)),
     )
     assert.ok(fresh!.length > 1_000_000 && fresh!.equals(built!) && fresh!.equals(cloned!))
+    assert.ok(!filesOf(installed).some((file) => file.includes(process.version)), 'no bytecode')
     assert.ok(!existsSync(join(both, 'node_modules/typescript')), 'no developers’ packages')
   })
 

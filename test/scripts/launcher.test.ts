@@ -4,6 +4,8 @@ import { copyFileSync, mkdirSync, realpathSync, symlinkSync, writeFileSync } fro
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { acceptedOptions } from '../../scripts/release/node-options.mjs'
+import { COMMANDS } from '../../src/cli/program.ts'
 
 describe("the Debian package's launcher", { skip: process.platform === 'win32' }, () => {
   it('finds the program through any symbolic link, with nothing on the PATH', () => {
@@ -41,5 +43,24 @@ describe("the Debian package's launcher", { skip: process.platform === 'win32' }
       assert.equal(run(line), 'mine2\n', line)
     for (const line of ['lock a -- npm run serve', 'elect serve', '--user serve lock', '--help', '--json'])
       assert.equal(run(line), 'mine\n', line)
+  })
+
+  it('takes the same part of NODE_OPTIONS as the executable', () => {
+    const cwd = temporaryDirectory()
+    for (const path of ['bin', 'lib/balsa']) mkdirSync(join(cwd, path), { recursive: true })
+    copyFileSync(new URL('../../scripts/release/launcher.sh', import.meta.url), join(cwd, 'bin/balsa'))
+    const script = '#!/bin/sh\nprintf "%s\\n" "$NODE_OPTIONS" "$BALSA_SAVED_NODE_OPTIONS" "$@"'
+    writeFileSync(join(cwd, 'lib/balsa/node'), script, { mode: 0o755 })
+    const flags = [...process.allowedNodeEnvironmentFlags, '--max_old_space_size', '--use-system-ca']
+    const NODE_OPTIONS = flags.flatMap((flag) => [flag, `${flag}=`, `${flag}=1`, `${flag}=1G`]).join(' ')
+    for (const command of Object.keys(COMMANDS)) {
+      const output = execFileSync('/bin/sh', ['bin/balsa', command], { cwd, env: { NODE_OPTIONS } })
+      const [seen, saved, , ...args] = output.toString().split('\n')
+      assert.deepEqual([seen, saved], ['', NODE_OPTIONS])
+      assert.deepEqual(args.slice(0, -3), acceptedOptions(command, NODE_OPTIONS), command)
+    }
+    const documented = ['--max-old-space-size=4096', '--enable-source-maps', '--inspect-port=9229']
+    assert.deepEqual(acceptedOptions('serve', `-r x --inspect ${documented.join(' ')}`), documented)
+    assert.deepEqual(acceptedOptions('once', NODE_OPTIONS), [])
   })
 })

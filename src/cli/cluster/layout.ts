@@ -1,4 +1,4 @@
-import { basename, delimiter, dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { flagOf, SETTING_KEYS, TLS_SETTINGS, type SettingKey } from '../../config/settings.ts'
 import { variableNames, variableOf } from '../../config/variables.ts'
 import { quote } from '../input/shell-words.ts'
@@ -65,12 +65,6 @@ export const MANAGED_VARIABLES: readonly string[] = Object.freeze([
   'BALSA_CONFIG',
   ...[...MANAGED_SETTINGS].flatMap((key) => variableNames(flagOf(key))),
 ])
-
-/** The command that runs this CLI. The executable, the Debian package and the image set the variable. */
-export function commandOf({ BALSA_EXECUTABLE: path, PATH }: SharedSettings['env']): string {
-  if (!path) return 'npx balsa'
-  return quote(PATH?.split(delimiter).includes(dirname(path)) ? basename(path) : path)
-}
 
 /** The id and addresses of the node with this number and client port. */
 export function addressesOf(number: number, port: number): NodeAddresses {

@@ -103,8 +103,11 @@ export class Supervisor {
     mkdirSync(dirname(node.logFile), { recursive: true })
     const logOffset = logSize(node.logFile)
     const log = openSync(node.logFile, 'a')
-    const [binary, ...leadingArgs] = self
-    const child = spawn(binary, [...leadingArgs, ...node.args, '--with-parent'], {
+    // The single executable takes Node.js options before its name. A node cannot restart itself with them, as this
+    // process has, because it would lose its channel.
+    const [argv0, ...leadingArgs] = [...(process.argv0.startsWith('--') ? process.execArgv : []), ...self]
+    const child = spawn(self[0], [...leadingArgs, ...node.args, '--with-parent'], {
+      argv0,
       detached: true,
       stdio: ['ignore', log, log, 'ipc'],
       env: { ...env, ...this.#sharedEnv, ...nodeEnv },

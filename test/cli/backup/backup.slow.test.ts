@@ -264,7 +264,7 @@ describe('a restored cluster', () => {
     assert.equal(done.exitCode, 0, done.errors)
     assert.match(
       done.text,
-      /as the new cluster "fresh", which continues at revision \d{16}\. To start it:\n {2}npx balsa cluster start --dir /,
+      /as the new cluster "fresh", which continues at revision \d{16}\. To start it:\n {2}.+ cluster start --dir /,
     )
     const nodes = clusterFile(join(dir, 'new'))
     assert.deepEqual(

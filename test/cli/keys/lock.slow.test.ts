@@ -52,6 +52,12 @@ describe('balsa lock and balsa elect', () => {
     assert.equal((await promisify(execFile)(process.execPath, args, { env })).stdout, '[]\n')
   })
 
+  it('pass on the NODE_OPTIONS that a launcher has hidden', async () => {
+    const args = [CLI, 'lock', 'job', ...to, ...inShell('echo "$NODE_OPTIONS[$BALSA_SAVED_NODE_OPTIONS]"')]
+    const env = { ...process.env, BALSA_SAVED_NODE_OPTIONS: '-r  "a b"' }
+    assert.equal((await promisify(execFile)(process.execPath, args, { env })).stdout, '-r  "a b"[]\n')
+  })
+
   it("run commands one at a time while holding the lock, and exit with the command's code", async () => {
     const command = inShell('echo "begin $BALSA_LOCK_TOKEN" >>log; sleep 0.1; echo end >>log; exit 7')
     const runs = await Promise.all(

@@ -33,7 +33,7 @@ import {
   removeUnfinishedMarker,
   writeClusterFile,
 } from '../../cluster/cluster-file.ts'
-import { DEFAULT_BASE_PORT, DEFAULT_NODES, commandOf, layoutCluster } from '../../cluster/layout.ts'
+import { DEFAULT_BASE_PORT, DEFAULT_NODES, layoutCluster } from '../../cluster/layout.ts'
 import { quote } from '../../input/shell-words.ts'
 import { write, type CliContext, type Invocation } from '../../context.ts'
 import { unpacked } from '../../backup/decryption.ts'
@@ -55,6 +55,7 @@ import { interruptible } from '../../signals.ts'
 import { countsAsData, makePrivateDirectory } from '../../../storage/private-directory.ts'
 import { syncDirectory, syncFile } from '../../../storage/sync.ts'
 import { reasonOf } from '../../../system-errors.ts'
+import { ownCommand } from '../../own-command.ts'
 
 interface RestoreFlags extends RestorePointFlags, IncompleteFlag, IdentityFlag {
   readonly restorePoint?: string
@@ -448,7 +449,7 @@ async function planLocal(flags: RestoreFlags, { self, env }: CliContext): Promis
     directory: dir,
     members: nodes.map(({ id }) => id),
     nodes,
-    advice: `To start it:\n  ${commandOf(env)} cluster start --dir ${quote(flags.dir)}`,
+    advice: `To start it:\n  ${ownCommand({ self, env })} cluster start --dir ${quote(flags.dir)}`,
     async finish(clusterName) {
       const layout = layoutCluster({ ...layoutOptions, clusterName })
       writeClusterFile(dir, { clusterName, nodes: layout.map((node) => fileEntry(node, null)) })
@@ -465,7 +466,7 @@ async function planLocal(flags: RestoreFlags, { self, env }: CliContext): Promis
 }
 
 /** Plans a single node's data directory. The identity is written last, and a node cannot start without it. */
-async function planNode(flags: RestoreFlags, { env }: CliContext): Promise<Plan> {
+async function planNode(flags: RestoreFlags, { self, env }: CliContext): Promise<Plan> {
   const { node, data, members, clusterName, nodes, restorePoint } = flags
   if (nodes !== undefined)
     throw new UsageError('--nodes applies only to --dir; with --node, use --members n1,n2,…')
@@ -483,7 +484,7 @@ async function planNode(flags: RestoreFlags, { env }: CliContext): Promise<Plan>
     nodes: [{ id: node, directory: directory.path }],
     advice:
       `Restore the other members from the same ${restorePoint === undefined ? 'file' : 'restore point'}, then start each with:\n` +
-      `  ${commandOf(env)} serve --id ${quote(node)} --data ${quote(data)} --cluster-name ${quote(clusterName)} --peers …`,
+      `  ${ownCommand({ self, env })} serve --id ${quote(node)} --data ${quote(data)} --cluster-name ${quote(clusterName)} --peers …`,
     finish: async () => {},
     abandon: () => directory.discard(),
   }
