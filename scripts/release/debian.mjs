@@ -23,14 +23,15 @@ const DESCRIPTION = `key-value store replicated by Raft
  This package has the server, the command-line client and a systemd unit. It
  never starts or restarts a node by itself, and never deletes data.`
 
-const COPYRIGHT = `Copyright The Balsa authors
-
-Balsa is licensed under the Apache License, Version 2.0. On Debian systems, its
+const LICENSES = `Balsa is licensed under the Apache License, Version 2.0. On Debian systems, its
 text is in /usr/share/common-licenses/Apache-2.0.
 
 This package includes Node.js, LevelDB and packages from npm. Their copyright
 notices and licenses are in /usr/lib/balsa/NOTICES.txt.
 `
+
+/** The tool settings and websites that some dependencies publish. */
+const DEVELOPMENT_FILE = /^node_modules\/.*(\/\.|\.html$|\.sh$)/
 
 const COMPLETIONS = {
   bash: 'usr/share/bash-completion/completions/balsa',
@@ -59,9 +60,8 @@ export function writeDebianPackage({ files, node, arch, epoch }, tree, target) {
     ['usr/share/lintian/overrides/balsa', read('scripts/release/debian/lintian-overrides')],
     ...documentation(maintainer, new Date(Number(epoch) * 1000)),
   ]
-  // The hidden files are the settings of the dependencies' development tools.
   for (const [path, content] of files)
-    if (!path.includes('/.')) entries.push([`usr/lib/balsa/${path}`, content])
+    if (!DEVELOPMENT_FILE.test(path)) entries.push([`usr/lib/balsa/${path}`, content])
   for (const [shell, path] of Object.entries(COMPLETIONS))
     entries.push([path, run(process.execPath, ['dist/cli/main.js', 'completion', shell])])
 
@@ -102,7 +102,7 @@ function documentation(maintainer, date) {
     ['usr/share/man/man1/balsa.1.gz', gzipSync(manual, { level: 9 })],
     ['usr/share/doc/balsa/changelog.gz', gzipSync(changelog, { level: 9 })],
     ['usr/share/doc/balsa/NEWS.gz', gzipSync(read('CHANGELOG.md'), { level: 9 })],
-    ['usr/share/doc/balsa/copyright', COPYRIGHT],
+    ['usr/share/doc/balsa/copyright', `Copyright ${date.getUTCFullYear()} The Balsa authors\n\n${LICENSES}`],
     // Minimal systems leave out /usr/share/doc, but scripts written for 0.3.0 copy the example from there.
     ['usr/share/balsa/node.json', example],
     ['usr/share/doc/balsa/node.json', example],
