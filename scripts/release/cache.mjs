@@ -36,7 +36,14 @@ export function installIn(base, program) {
   markUsed()
   if (!attempt(() => fs.readFileSync(join(target, STAMP), 'utf8') === stampOf(target, program))) {
     removeUnused(own, program.id)
-    repair(target, program)
+    const isNew = !fs.existsSync(target)
+    try {
+      repair(target, program)
+    } catch (error) {
+      // Gives the space back, unless another process has succeeded.
+      if (isNew && !fs.existsSync(join(target, STAMP))) attempt(() => fs.rmSync(target, { recursive: true }))
+      throw error
+    }
     attempt(() => fs.writeFileSync(join(target, STAMP), stampOf(target, program)))
   }
   checkExecutable(target)

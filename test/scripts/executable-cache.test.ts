@@ -46,6 +46,14 @@ describe("the executable's cache", { skip: process.platform !== 'linux' }, () =>
     })
   }
 
+  it('leaves nothing on a full disk', (t) => {
+    const base = temporaryDirectory()
+    const { mock } = t.mock.method(fs, 'writeFileSync')
+    mock.mockImplementationOnce(() => assert.fail('no space left'), 2)
+    assert.throws(() => install(base), /no space left/)
+    assert.equal(fs.readdirSync(base, { recursive: true }).length, 1)
+  })
+
   it('reads unchanged files only after a reboot, and once a day', (t) => {
     t.mock.timers.enable({ apis: ['Date'] })
     const base = temporaryDirectory()
