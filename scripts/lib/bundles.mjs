@@ -200,8 +200,8 @@ function packagesIn(metafile) {
  * @param {'cjs' | 'esm'} format
  */
 export async function bundleClient(dist, file, format) {
-  // Compacted to keep `balsa-client` under 1 MB. Names are kept.
-  const compact = { minifyWhitespace: true, lineLimit: 200 }
+  // Compacted to keep `balsa-client` under 1 MB. The ES module, which most programs load, keeps its identifiers.
+  const compact = { minifyWhitespace: true, minifyIdentifiers: format === 'cjs', lineLimit: 200 }
   await bundle(dist, { entryPoints: ['index.js'], outfile: file, format, minifySyntax: true, ...compact })
 }
 
