@@ -232,7 +232,7 @@ function addHoldOptions(command: Command): Command {
     .addOption(
       durationOption(
         '--wait <duration>',
-        `give up after this long and exit with ${ExitCode.Locked}; 0s tries once (default: wait indefinitely)`,
+        `give up after this long and exit with ${ExitCode.Locked}; 0s tries once (default: wait until it is free)`,
         1,
         0,
       ),
