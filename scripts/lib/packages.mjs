@@ -56,7 +56,9 @@ export async function writePackages(root) {
   const tarballs = join(root, 'packages')
   mkdirSync(tarballs, { recursive: true })
   const pack = ['pack', '--ignore-scripts', '--loglevel=error', '--pack-destination', tarballs]
-  for (const write of [writeServer, writeClient]) {
+  /** @type {((root: string, dir: string) => void | Promise<void>)[]} */
+  const writers = [writeServer, writeClient]
+  for (const write of writers) {
     const dir = mkdtempSync(join(tmpdir(), 'balsa-package-'))
     try {
       await write(root, dir)

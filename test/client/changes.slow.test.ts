@@ -83,7 +83,7 @@ describe('client.changes', () => {
     const timers = new ManualClock()
     const [watch, startTimer] = [connector.watch.bind(connector), runtime.clock.after.bind(runtime.clock)]
     connector.watch = (endpoint, events) =>
-      watch(endpoint, { ...events, message: () => timers.advance(65_000) })
+      watch(endpoint, { ...events, message: () => void timers.advance(65_000) })
     runtime.clock.after = (ms, task) => (ms === 65_000 ? timers.after(ms, task) : startTimer(ms, task))
     await using deaf = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 60_000 }, runtime)
     await assert.rejects(listOf(deaf.changes({ key: 't' }, { fromRevision: 1 })), { code: 'TIMEOUT' })

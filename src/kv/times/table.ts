@@ -52,8 +52,7 @@ export class TimeTable {
     let spans = this.#pages.at(-1)?.spans() ?? []
     for (const span of added) {
       const last = spans.at(-1)
-      if (last !== undefined && continues(last, span))
-        spans[spans.length - 1] = union(last, span)
+      if (last !== undefined && continues(last, span)) spans[spans.length - 1] = union(last, span)
       else if (spans.length < this.#limits.spansPerPage) spans.push(span)
       else {
         this.#splice(-1, 1, new TimePage(0, spans), new TimePage(0, [span]))

@@ -134,7 +134,7 @@ function quoted(call: Call, prefix: Uint8Array, notation: Notation): string {
 }
 
 function jsonPrefix(prefix: Uint8Array, notation: Notation): object {
-  const { key, encoding } = jsonKey(prefix, notation) as { key: string; encoding: string }
+  const { key, encoding } = jsonKey(prefix, notation)
   return { prefix: key, encoding }
 }
 
