@@ -1,12 +1,13 @@
-// `npm run site` builds the manual and the API reference into a static site. The tools run as programs and are never
+// `npm run site` builds the manual and the references into a static site. The tools run as programs and are never
 // imported, so that `npm run verify` can check this directory without them.
-import { spawn } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join, relative } from 'node:path'
 import { parseArgs } from 'node:util'
 import { takeLock } from '../scripts/lib/lock.mjs'
 import { runNpm } from '../scripts/lib/setup.mjs'
+import { RUN_TYPESCRIPT } from '../scripts/lib/typescript.mjs'
 import { brokenLinks } from './links.mjs'
 import { writePages } from './pages.mjs'
 
@@ -73,6 +74,13 @@ async function build() {
   try {
     await install()
     rmSync(PAGES, { recursive: true, force: true })
+    await step('writing the command reference', () =>
+      execFileSync(process.execPath, [
+        ...RUN_TYPESCRIPT,
+        join(SITE, 'commands.mjs'),
+        join(PAGES, 'commands'),
+      ]),
+    )
     await step('writing the API reference', () => run('typedoc/bin/typedoc', '--out', join(PAGES, 'api')))
     await step('collecting the pages', () => writePages(ROOT, PAGES))
     await step('rendering, which takes about a minute', () =>

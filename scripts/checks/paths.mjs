@@ -187,7 +187,7 @@ export const PATHS = {
     'README.md',
     'docs/client.md',
   ],
-  site: ['test/site/', 'site/', 'docs/', '**/*.md'],
+  site: ['test/site/', 'site/', 'src/cli/run.ts', 'src/cli/program.ts', 'docs/', '**/*.md'],
   release: [
     'campaigns/release/',
     'scripts/release/',

@@ -1,12 +1,16 @@
-import { dirname } from 'node:path'
+import { readFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { ENTRY_POINTS } from '../entry-points.mjs'
 import { extendMarkdown, slugify } from '../markdown.mjs'
 import { sidebarOf } from '../pages.mjs'
+import { MINI_SEARCH } from '../search.mjs'
 
 const ROOT = dirname(dirname(import.meta.dirname))
 
+const readJson = (/** @type {string} */ path) => JSON.parse(readFileSync(join(ROOT, path), 'utf8'))
+
 export default {
-  title: 'Balsa',
+  title: `Balsa ${readJson('package.json').version}`,
   description: 'A replicated key-value store for configuration, coordination and service state.',
   srcDir: '.cache/pages',
   cacheDir: '.cache/vite',
@@ -32,11 +36,13 @@ export default {
   themeConfig: {
     nav: [
       { text: 'Documentation', link: '/docs/', activeMatch: '^/docs/' },
+      { text: 'Commands', link: '/commands/', activeMatch: '^/commands/' },
       { text: 'API reference', link: '/api/', activeMatch: '^/api/' },
       { text: 'Security policy', link: '/SECURITY' },
     ],
     sidebar: {
       '/': sidebarOf(ROOT),
+      '/commands/': readJson('site/.cache/pages/commands/sidebar.json'),
       '/api/': [
         {
           text: 'API reference',
@@ -50,13 +56,7 @@ export default {
       provider: 'local',
       options: {
         detailedView: true,
-        miniSearch: {
-          searchOptions: {
-            combineWith: 'AND',
-            // The reference has many short sections, which would outrank the manual.
-            boostDocument: (/** @type {string} */ id) => (id.includes('/api/') ? 0.3 : 1),
-          },
-        },
+        miniSearch: MINI_SEARCH,
       },
     },
   },

@@ -4,19 +4,32 @@ import { once } from 'node:events'
 import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import type { Command } from 'commander'
 import type { Browser, Page } from 'playwright-core'
+import { fullNameOf } from '../../src/cli/examples.ts'
+import { COMMANDS } from '../../src/cli/program.ts'
+import { addCommands, newProgram } from '../../src/cli/run.ts'
+import { fakeWorld } from '../cli/support/fake-context.ts'
 import { linksOf } from '../docs/links.ts'
 import { launchBrowser, NO_BROWSER } from '../support/browser.ts'
 import { INSTALL_MS, run } from '../support/programs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
+import { clippedParts } from './clipping.ts'
+import { SEARCHES } from './searches.ts'
 
 const ROOT = dirname(dirname(import.meta.dirname))
 const PHONE = 375
+const TABLET = 768
 const DESKTOP = 1280
 
 function build(root: string, ...flags: string[]): Promise<string> {
   return run(process.execPath, [join(root, 'site/main.mjs'), ...flags], { timeoutMs: INSTALL_MS })
+}
+
+/** The HTML of a built page, without the navigation. */
+function contentOf(file: string): string {
+  return /<main[^>]*>(.*)<\/main>/s.exec(readFileSync(join(ROOT, 'site/dist', file), 'utf8'))?.[1] ?? ''
 }
 
 /** Serves the last build on a free port. */
@@ -74,8 +87,11 @@ describe('the site', { skip: NO_BROWSER }, () => {
 
   /** Returns the addresses of the results. */
   async function search(page: Page, words: string): Promise<string[]> {
-    await page.getByRole('button', { name: 'Search' }).click()
-    await page.getByRole('searchbox').fill(words)
+    const box = page.locator('#localsearch-input')
+    if (!(await box.isVisible())) await page.getByRole('button', { name: 'Search' }).click()
+    await box.clear()
+    await page.locator('a.result').first().waitFor({ state: 'detached' })
+    await box.fill(words)
     await page.locator('a.result').first().waitFor()
     return page.evaluate('Array.from(document.querySelectorAll("a.result"), (a) => a.getAttribute("href"))')
   }
@@ -93,6 +109,60 @@ describe('the site', { skip: NO_BROWSER }, () => {
   it('finds a method of the client', async () => {
     await using tab = await open('/')
     assert.ok((await search(tab.page, 'runOnce')).includes('/api/balsa/classes/BalsaClient.html#runonce'))
+  })
+
+  it('finds pages by the words that readers use', async () => {
+    await using tab = await open('/')
+    // Rendering the excerpts would take most of the time.
+    await tab.page.evaluate('localStorage.setItem("vitepress:local-search-detailed-list", "false")')
+    const missed: string[] = []
+    for (const [wanted, searches] of Object.entries(SEARCHES)) {
+      for (const words of searches) {
+        const top = (await search(tab.page, words)).slice(0, 3)
+        if (!top.some((address) => address.startsWith(`/${wanted}`)))
+          missed.push(`${words}: ${top.join(' ')}`)
+      }
+    }
+    assert.deepEqual(missed, [], 'see site/synonyms.mjs')
+  })
+
+  it('shows its version and the commands in the navigation, even on a tablet', async () => {
+    const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string }
+    await using tab = await open('/', TABLET)
+    assert.equal(await tab.page.locator('.VPNavBarTitle').innerText(), `Balsa ${version}`)
+    assert.deepEqual(await tab.page.evaluate(clippedParts('pre, table')), [])
+    await tab.page.locator('.VPNavBar').getByRole('link', { name: 'Commands' }).click()
+    await tab.page.locator('main #command-reference').waitFor()
+    const listed = await tab.page.locator('.VPSidebar a').allTextContents()
+    for (const name of Object.keys(COMMANDS)) assert.ok(listed.includes(name), name)
+  })
+
+  it('documents every command, argument, option, default and variable', async () => {
+    const { context } = fakeWorld()
+    const program = newProgram(context)
+    await addCommands(program, { context, exitCode: 0 }, COMMANDS)
+    const variables = contentOf('commands/variables.html')
+    const treeOf = (command: Command): Command[] => [command, ...command.commands.flatMap(treeOf)]
+    for (const command of treeOf(program)) {
+      const name = fullNameOf(command)
+      const title = name === '' ? 'Global options' : `balsa ${name}`
+      const section = contentOf(`commands/${name.split(' ')[0] || 'global-options'}.html`)
+        .split(/(?=<h[12] )/)
+        .find((html) => html.includes(`>${title} <a`))
+      const shown = new Set(section?.replaceAll(/<[^>]*>/g, ' ').match(/[\w-]+/g))
+      assert.ok(shown.size > 0, title)
+      const help = command.createHelp()
+      const definitions = [
+        ...help.visibleArguments(command).map((each) => `${each.name()} ${help.argumentDescription(each)}`),
+        ...command.options.flatMap((each) =>
+          each.hidden ? [] : `${each.flags} ${help.optionDescription(each)}`,
+        ),
+      ]
+      for (const word of definitions.join(' ').match(/[\w-]+/g) ?? []) {
+        assert.ok(shown.has(word), `${title}: ${word}`)
+        assert.ok(!word.startsWith('BALSA_') || variables.includes(word), word)
+      }
+    }
   })
 
   it('documents every entry point under its own name', () => {
@@ -126,20 +196,24 @@ describe('the site', { skip: NO_BROWSER }, () => {
     assert.equal(await tab.page.locator('.source main pre').textContent(), source.trimEnd())
   })
 
-  it("fits every page in a phone's width", async () => {
-    // The layout does not depend on scripts, which would take most of the time.
-    const page = await browser.newPage({ viewport: { width: PHONE, height: 800 }, javaScriptEnabled: false })
-    const files = readdirSync(join(ROOT, 'site/dist'), { recursive: true, encoding: 'utf8' })
-    const tooWide: string[] = []
-    for (const file of files.filter((file) => file.endsWith('.html'))) {
-      if (readFileSync(join(ROOT, 'site/dist', file), 'utf8').includes('<meta http-equiv="refresh"')) continue
-      await page.goto(server.url + file)
-      const overflows =
-        'Array.from(document.querySelectorAll("html, table.prose")).some((e) => e.scrollWidth > e.clientWidth)'
-      if (await page.evaluate(overflows)) tooWide.push(file)
-    }
-    assert.deepEqual(tooWide, [])
-  })
+  for (const [width, mayScroll] of [
+    [DESKTOP, undefined],
+    // Diagrams and tables of figures cannot be made this narrow.
+    [PHONE, ':is(.language-, .language-text) pre, pre:not(.shiki), table:not(.prose)'],
+  ] as const) {
+    it(`cuts off no code or table at a width of ${width}`, async () => {
+      await using tab = await open('/', width)
+      const files = readdirSync(join(ROOT, 'site/dist'), { recursive: true, encoding: 'utf8' })
+      const clipped: string[] = []
+      for (const file of files.filter((file) => file.endsWith('.html'))) {
+        // The pages share their frame, and loading it for each would take most of the time.
+        const show = `document.querySelector('main').innerHTML = ${JSON.stringify(contentOf(file))}`
+        const parts = await tab.page.evaluate<string[]>(`${show}; ${clippedParts(mayScroll)}`)
+        clipped.push(...parts.map((part) => `${file}: ${part}`))
+      }
+      assert.deepEqual(clipped, [])
+    })
+  }
 
   /** A project with two pages and one export, which builds much faster than the real one. */
   function smallProject(readme: string): string {
@@ -150,9 +224,18 @@ describe('the site', { skip: NO_BROWSER }, () => {
     for (const dir of ['node_modules', 'site/node_modules'])
       symlinkSync(join(ROOT, dir), join(root, dir), 'junction')
     const files = {
-      'package.json': JSON.stringify({ name: 'small', exports: { '.': { default: './dist/index.js' } } }),
+      'package.json': JSON.stringify({
+        name: 'small',
+        version: '1.0.0',
+        exports: { '.': { default: './dist/index.js' } },
+      }),
       'tsconfig.build.json': JSON.stringify({ compilerOptions: { types: [] }, include: ['src'] }),
       'src/index.ts': 'export const answer = 42\n',
+      'site/commands.mjs': `
+        import { mkdirSync, writeFileSync } from 'node:fs'
+        mkdirSync(process.argv[2], { recursive: true })
+        writeFileSync(process.argv[2] + '/index.md', '# Commands')
+        writeFileSync(process.argv[2] + '/sidebar.json', '[]')`,
       'site/redirects.mjs': 'export const REDIRECTS = {}\n',
       'README.md': readme,
       'SECURITY.md': '# Security\n\n## What’s `--safe`?\n',
