@@ -110,7 +110,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: `    if (message.term < currentTerm && message.type !== 'appendReply') {`,
       },
     ],
-    caughtBy: tests('raft/stale-replies'),
+    caughtBy: model(3),
   },
   {
     name: 'conflict-hint-skips-matching-entries',
