@@ -16,9 +16,8 @@ import type { SnapshotSender } from '../state/snapshot-sender.ts'
 import { startUpkeep } from '../state/upkeep.ts'
 import { ClusterClock, ownEntries } from '../writes/own-entries.ts'
 import { KeptResponses, type KeptResponsesDeps } from '../health/kept-responses.ts'
-import { Stamper } from '../writes/stamper.ts'
+import { Stamper, isAddedStamp } from '../writes/stamper.ts'
 import { Level } from '../../wire/feature-level.ts'
-import { decodeTimeStamp } from '../../wire/command.ts'
 
 /** Everything that a driver and its subscribers are built from. */
 export type DriverParts = Omit<DriverDeps, 'guard' | 'notes' | 'reads' | 'snapshots' | 'stamper'> &
@@ -126,8 +125,8 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
   events.replaced.subscribe(() => watches.stateReplaced())
   events.peerConnected.subscribe(() => (clusterClock.isStampWanted = true))
   events.applied.subscribe(({ index, kind, data }) => {
-    // A stamp without cluster time has a client's write waiting behind it.
-    if (kind !== EntryKind.Time || decodeTimeStamp(data) === 0) return
+    // An added stamp has a client's write waiting behind it.
+    if (kind !== EntryKind.Time || isAddedStamp({ kind, data })) return
     parts.digests.add(index, state.machine.stateHash())
     for (const listener of events.stamped.listeners) listener()
   })

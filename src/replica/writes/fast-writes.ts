@@ -16,6 +16,7 @@ import type { PendingWrite } from '../pending.ts'
 import type { CurrentState } from '../state/current-state.ts'
 import { type CallerIdentity, storedFormOf } from '../../kv/access/identity.ts'
 import type { ReplicaEvents } from '../events.ts'
+import { isAddedStamp } from './stamper.ts'
 
 export interface FastWritesDeps {
   readonly id: NodeId
@@ -164,7 +165,7 @@ export class FastWrites implements CoreHeldWrites {
     for (let i = 0; i < writes.length; i++) {
       const write = writes[i]!
       if (write.fast !== undefined) this.#leaderWrites.appended(first + i, write.fast, write)
-      else if (write.kind !== EntryKind.Command || write.changesPermissions)
+      else if ((write.kind !== EntryKind.Command && !isAddedStamp(write)) || write.changesPermissions)
         this.#leaderWrites.accessChangeAppended(first + i)
     }
   }

@@ -49,6 +49,11 @@ export class Stamper {
   }
 }
 
+/** True for a stamp that was added ahead of a write. It has no cluster time, so it expires nothing. */
+export function isAddedStamp({ kind, data }: Pick<PendingWrite, 'kind' | 'data'>): boolean {
+  return kind === EntryKind.Time && decodeTimeStamp(data) === 0
+}
+
 function mayChangeKeys({ kind, data }: PendingWrite): boolean {
   if (kind === EntryKind.Expiry) return decodeExpiry(data).leases.length > 0
   return kind === EntryKind.Command || kind === EntryKind.Recovery

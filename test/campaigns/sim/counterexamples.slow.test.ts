@@ -391,3 +391,13 @@ describe('the counterexample for', () => {
 
   it('each rule of the specification', () => assert.deepEqual(staged.sort(), Object.keys(VARIANTS).sort()))
 })
+
+describe('a fast write after a pause', () => {
+  it('does not wait until its timestamp is committed', () =>
+    outsidePromises(() => {
+      const script = new Script(1, 3)
+      script.calm.advance(4000)
+      script.lose('append')
+      assert.ok(script.put('new').settled)
+    }))
+})
