@@ -26,7 +26,7 @@ export const ELECTIONS: readonly Mutant[] = [
         replace: `    if (message.term < currentTerm && message.type !== 'voteReply') {`,
       },
     ],
-    caughtBy: model(5),
+    caughtBy: tests('raft/elections'),
   },
   {
     name: 'even-majority-too-small',
@@ -62,7 +62,7 @@ export const ELECTIONS: readonly Mutant[] = [
         replace: `    return lastLogIndex > this.lastIndex || (lastLogIndex === this.lastIndex && lastLogTerm >= this.lastTerm)`,
       },
     ],
-    caughtBy: model(5),
+    caughtBy: tests('raft/request-vote'),
   },
   {
     name: 'pre-vote-against-live-leader',

@@ -51,7 +51,7 @@ export const READS: readonly Mutant[] = [
         replace: `    progress.readContext = Math.max(this.#reads.context, reply.readContext)`,
       },
     ],
-    caughtBy: model(3),
+    caughtBy: tests('raft/read-index'),
   },
   {
     name: 'read-joins-round-under-way',
@@ -66,7 +66,7 @@ export const READS: readonly Mutant[] = [
           `    else this.#inFlight[0] = { ...this.#inFlight[0]!, ids: [...this.#inFlight[0]!.ids, id] }\n`,
       },
     ],
-    caughtBy: model(3),
+    caughtBy: tests('raft/read-index'),
   },
   {
     name: 'read-at-what-is-applied',

@@ -110,7 +110,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: `    if (message.term < currentTerm && message.type !== 'appendReply') {`,
       },
     ],
-    caughtBy: model(3),
+    caughtBy: tests('raft/stale-replies'),
   },
   {
     name: 'conflict-hint-skips-matching-entries',

@@ -12,7 +12,7 @@ export const SELF_REPAIR: readonly Mutant[] = [
         replace: '(bootstrap || true) && isFounder',
       },
     ],
-    caughtBy: selfRepair(200, ['wipe', 'absence', 'crash-all']),
+    caughtBy: tests('server/join-rules'),
   },
   {
     name: 'new-disk-votes-for-the-old',
