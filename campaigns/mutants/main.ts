@@ -1,4 +1,5 @@
-// A mutant that does not compile, or whose tests fail on the unchanged source, counts as not caught.
+// A mutant that does not compile, runs out of time, or whose tests do not pass on the unchanged source fails the
+// campaign.
 //
 // To add one, describe the bug, its edits and the test that catches it in ./table. The code to replace must occur
 // exactly once; `npm test` reports mutants that no longer match. Focus on subtle bugs in Raft, the state machine, fast
@@ -68,8 +69,9 @@ async function main(options: Options): Promise<void> {
   console.log(`mutants: ${verdicts.length}, caught: ${caught.length}`)
   // Use the format that the gate repeats in its summary.
   for (const problem of problems) console.log(`failed: the unchanged source: ${problem}`)
-  for (const { mutant, caught } of verdicts)
-    if (caught === undefined) console.log(`failed: not caught: ${mutant.name}`)
+  for (const { mutant, caught, timedOut } of verdicts)
+    if (caught === undefined)
+      console.log(`failed: ${timedOut ? 'ran out of time' : 'not caught'}: ${mutant.name}`)
   if (verdicts.length === 0 || caught.length < verdicts.length || problems.length > 0) process.exitCode = 1
 }
 

@@ -1,9 +1,10 @@
 import { describe, type Verdict } from './runner.ts'
 
 /** Formats a mutant's result as one line. */
-export function line({ mutant, caught, invalid, seconds }: Verdict): string {
+export function line({ mutant, caught, invalid, timedOut, seconds }: Verdict): string {
   const time = `${seconds.toFixed(1)} s`
   if (invalid !== undefined) return `✖ ${mutant.name}: no mutant (${time}): ${invalid}`
+  if (timedOut) return `✖ ${mutant.name}: ran out of time in ${describe(mutant.caughtBy)} (${time})`
   if (caught === undefined) return `✖ ${mutant.name}: survived ${describe(mutant.caughtBy)} (${time})`
   const seeds = caught.seeds === undefined ? '' : `, ${caught.seeds} ${caught.seeds === 1 ? 'seed' : 'seeds'}`
   return `✔ ${mutant.name} (${time}${seeds}): ${firstLine(caught.broke)}`
@@ -11,13 +12,13 @@ export function line({ mutant, caught, invalid, seconds }: Verdict): string {
 
 /** Formats all results as a Markdown table. */
 export function table(verdicts: readonly Verdict[]): string {
-  const rows = verdicts.map(({ mutant, caught, invalid, seconds }) => [
+  const rows = verdicts.map(({ mutant, caught, invalid, timedOut, seconds }) => [
     `\`${mutant.name}\``,
     mutant.mistake,
     describe(mutant.caughtBy),
     invalid === undefined
       ? caught === undefined
-        ? '**nothing**'
+        ? `**${timedOut ? 'ran out of time' : 'nothing'}**`
         : firstLine(caught.broke)
       : '**no mutant**',
     caught?.seeds === undefined ? '' : String(caught.seeds),

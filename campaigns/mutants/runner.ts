@@ -1,4 +1,4 @@
-import { runCatcher, type Caught } from './catch.ts'
+import { failureOf, runCatcher, type CatcherResult } from './catch.ts'
 import { Compiler } from './compiler.ts'
 import type { Catcher, Mutant } from './mutant.ts'
 import { SourceLocator } from './source-locator.ts'
@@ -10,10 +10,8 @@ const MUTANT_MS = 150_000
 const UNCHANGED_MS = 600_000
 
 /** A mutant's result. */
-export interface Verdict {
+export interface Verdict extends CatcherResult {
   readonly mutant: Mutant
-  /** Undefined if nothing caught it, or if it is invalid. */
-  readonly caught: Caught | undefined
   /** Why it is invalid: it cannot be built, compiled or started. */
   readonly invalid: string | undefined
   readonly seconds: number
@@ -58,9 +56,8 @@ export class MutantRunner implements Disposable {
     }
     const jobs = [...checks].map(([key, { catcher, count }]) => async () => {
       const upTo = catcher.kind === 'tests' ? catcher : { ...catcher, seeds: count }
-      const caught = await runCatcher(this.#pristine.root, upTo, this.#signal, UNCHANGED_MS)
-      if (caught !== undefined)
-        found(`${key}${caught.seeds ? `, seed ${caught.seeds}` : ''}: ${caught.broke}`)
+      const failure = failureOf(await runCatcher(this.#pristine.root, upTo, this.#signal, UNCHANGED_MS))
+      if (failure !== undefined) found(`${key}: ${failure}`)
     })
     await this.#inLanes(jobs)
   }
@@ -83,9 +80,10 @@ export class MutantRunner implements Disposable {
 
   async #run(mutant: Mutant, copy: TreeCopy): Promise<Verdict> {
     const startedAt = performance.now()
-    const verdict = (outcome: { caught?: Caught | undefined; invalid?: string }): Verdict => ({
+    const verdict = (outcome: Partial<Verdict>): Verdict => ({
       mutant,
       caught: outcome.caught,
+      timedOut: outcome.timedOut ?? false,
       invalid: outcome.invalid,
       seconds: (performance.now() - startedAt) / 1000,
     })
@@ -95,7 +93,7 @@ export class MutantRunner implements Disposable {
       if (problems.length > 0) return verdict({ invalid: `it does not compile: ${problems.join('; ')}` })
       const restore = copy.apply(changed)
       try {
-        return verdict({ caught: await runCatcher(copy.root, mutant.caughtBy, this.#signal, MUTANT_MS) })
+        return verdict(await runCatcher(copy.root, mutant.caughtBy, this.#signal, MUTANT_MS))
       } finally {
         restore()
       }

@@ -4,9 +4,10 @@ import type { Catcher } from './mutant.ts'
 
 /** The result of running seeds until one fails. */
 export interface SeededResult {
-  /** The failing seed and what it violated. Absent if all passed. */
+  /** The failing seed and what it violated. Absent if none failed. */
   readonly seed?: number
   readonly broke?: string
+  readonly timedOut?: boolean
 }
 
 export type SeededCatcher = Exclude<Catcher, { kind: 'tests' }>
@@ -19,8 +20,8 @@ export class StartupError extends Error {
 }
 
 /**
- * Runs a catcher's seeds from 1 in a separate process, until one fails, all pass or `timeoutMs` elapses. A timeout
- * counts as no failure found. Throws StartupError if the process exits without a result.
+ * Runs a catcher's seeds from 1 in a separate process, until one fails, all pass or `timeoutMs` elapses.
+ * Throws StartupError if the process exits without a result.
  */
 export async function runSeeds(
   root: string,
@@ -41,7 +42,7 @@ export async function runSeeds(
             ...(catcher.kind === 'swarm' ? catcher.features : catcher.faults),
           ]
   const ended = await runProgram(root, args.map(String), timeoutMs, signal)
-  if (ended.timedOut || signal.aborted) return {}
+  if (ended.timedOut || signal.aborted) return { timedOut: ended.timedOut }
   const last = ended.output.trimEnd().split('\n').at(-1) ?? ''
   if (ended.code !== 0 || !last.startsWith('{')) throw new StartupError(ended.errors.slice(-2000))
   return JSON.parse(last) as SeededResult
