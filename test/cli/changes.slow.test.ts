@@ -165,7 +165,7 @@ const REFUSED: readonly (readonly [line: string, message: RegExp])[] = [
 
 /** What needs damaged data, a second cluster or processes, by the test that sets that up. */
 const ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
-  'cli/keys/times': ['export --at --revision'],
+  'cli/keys/times.slow': ['export --at --revision'],
   'api/etcd/snapshot.slow': ['backup --disable-auth'],
   'api/etcd/snapshot-restore.slow': ['restore --final --root-password'],
   'chaos/local.slow': ['cluster start --relay'],

@@ -31,7 +31,7 @@ echo input $(cat /dev/stdin) $(cat <&3) $(cat <&9)
 echo descriptors $(ls /proc/self/fd)
 echo output >&7
 umask; pwd; grep -v 'open files' /proc/self/limits
-env | grep -Ev '^(_|SHLVL|BALSA_(COMMAND_ID|LOCK_TOKEN|TYPE|KEY|REVISION))=' | sort
+env | grep -Ev '^(_|SHLVL|BALSA_(COMMAND_ID|LOCK_TOKEN|TYPE|KEY|REVISION|TIME))=' | sort
 exit 7`
 
 /** Reports each signal, and survives it. Its child has no marker, and its orphan no parent. */
