@@ -19,7 +19,7 @@ export const JOBS: readonly Mutant[] = [
         replace: '...releaseTransaction(lock), then: []',
       },
     ],
-    caughtBy: swarm('jobs', 'quotas'),
+    caughtBy: tests('client/once'),
   },
   {
     name: 'jobs-error-hides-that-task-ran',
@@ -43,7 +43,7 @@ export const JOBS: readonly Mutant[] = [
         replace: 'namespace.key(detailsKey(id)), rememberMs: Math.min(rememberMs, 86_400_000)',
       },
     ],
-    caughtBy: swarm('jobs'),
+    caughtBy: tests('client/once'),
   },
   {
     name: 'jobs-foreign-value-trusted',
