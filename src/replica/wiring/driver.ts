@@ -28,7 +28,7 @@ export type DriverParts = Omit<DriverDeps, 'guard' | 'notes' | 'reads' | 'snapsh
     readonly compaction: Pick<CompactionSchedule, 'due' | 'isPressed' | 'isWaiting'>
     readonly digests: Pick<StateDigests, 'add'>
     readonly installState: InstallState
-    readonly levels: Pick<FeatureLevels, 'common'>
+    readonly levels: Pick<FeatureLevels, 'common' | 'own'>
     readonly randomBytes: (count: number) => Uint8Array
     readonly snapshotSender: Pick<SnapshotSender, 'cancel' | 'heldIndex' | 'send'>
   }
@@ -135,10 +135,11 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
 }
 
 function wireStamper({ clock, events, levels, state }: DriverParts): Stamper {
-  // The members' level covers the writes that follow a rise of the level before it is applied.
+  // The log may hold a rise of the level that is not applied yet, even one from an earlier leader. So a node stamps
+  // unless it holds the level itself. Older releases ignore the added stamps.
   const stamper = new Stamper(
     clock,
-    () => state.machine.featureLevel >= Level.Times || levels.common >= Level.Times,
+    () => state.machine.featureLevel >= Level.Times || levels.own >= Level.Times,
   )
   events.status.subscribe(() => stamper.reset())
   return stamper

@@ -270,7 +270,7 @@ export class DriverFixture {
           hold: (revision) => void this.heldRevisions.push(revision),
         },
         peers: { view: () => [], has: (_id, feature) => this.peerFeatures.has(feature) },
-        levels: { common: 0, allows: () => true, holdersBelow: () => [] },
+        levels: { common: 0, own: 0, allows: () => true, holdersBelow: () => [] },
         spaceGuard: this.guard,
         digests: { add() {} },
       },
