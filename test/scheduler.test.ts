@@ -118,7 +118,7 @@ describe('the scheduler', () => {
     assert.equal(socket.isPaused(), false)
   })
 
-  it('passes on large chunks only while they are processed quickly', async () => {
+  it('passes on large chunks only once they are processed quickly', async () => {
     const clock = new ManualClock()
     let msPerKiB = 0
     let largest = 0
@@ -127,12 +127,12 @@ describe('the scheduler', () => {
       largest = Math.max(largest, length)
     })
     const sizes: number[] = []
-    for (msPerKiB of [1, 0.01, 1, 1]) {
+    for (msPerKiB of [1, 0.25, 0.01]) {
       largest = 0
       read(Buffer.alloc(60_000))
       await clock.settle()
       sizes.push(largest / 1024)
     }
-    assert.deepEqual(sizes, [2, 16, 16, 2])
+    assert.deepEqual(sizes, [2, 4, 16])
   })
 })

@@ -34,7 +34,7 @@ export function socketReader(
     const startedAt = scheduler.clock.now()
     receive(chunk)
     const fittingBytes = Math.floor((chunk.length * TARGET_CHUNK_MS) / (scheduler.clock.now() - startedAt))
-    chunkBytes = Math.max(MIN_CHUNK_BYTES, Math.min(fittingBytes, 2 * chunkBytes, MAX_CHUNK_BYTES))
+    chunkBytes = Math.max(chunkBytes, Math.min(fittingBytes, 2 * chunkBytes, MAX_CHUNK_BYTES))
   }
   return (bytes) => {
     // The preface, the settings and their acknowledgment come before or with the first request.
@@ -46,7 +46,7 @@ export function socketReader(
       const deliver = (): void => {
         waitingBytes -= chunk.length
         if (waitingBytes === 0 && socket.isPaused()) socket.resume()
-        if (chunk.length < MIN_CHUNK_BYTES) receive(chunk)
+        if (chunk.length < MIN_CHUNK_BYTES || chunkBytes === MAX_CHUNK_BYTES) receive(chunk)
         else receiveTimed(chunk)
         scheduler.limitCost(MAX_CHUNK_COST_MS + chunk.length / BYTES_PER_MS)
       }

@@ -119,6 +119,10 @@ export class Proposals {
   fellBehind(now: number): void {
     if (this.#inLog.length - this.#head < 2 * SHARED_BATCH_WRITES || now < this.#trialAt + TRIAL_INTERVAL_MS)
       return
+    const sources = new Set([...this.unapplied, ...this.#queued].map(sourceOf))
+    sources.delete(OWN_SESSION)
+    // A lone client competes with nobody.
+    if (sources.size === 1 && !sources.has(undefined)) return
     this.#trialAt = now
     this.#trialBatches = TRIAL_BATCHES
   }

@@ -174,20 +174,22 @@ describe('proposals', () => {
     assert.ok(waiting.next().length < 100)
   })
 
-  it('go in a few small batches when the leader falls behind, but only every few seconds', () => {
+  it('go in a few small batches when the leader falls behind several clients, but only every few seconds', () => {
     const waiting = proposals(100_000, 100 * MiB)
     let index = 1
+    let clients = 1
     const smallBatchesAt = (now: number): number => {
       waiting.fellBehind(now)
       for (let count = 0; ; count++) {
-        for (let i = 0; i < 200; i++) waiting.add(call('', [], 100, 1))
+        for (let i = 0; i < 200; i++) waiting.add(call('', [], 100, 1 + (i % clients)))
         const { length } = waiting.next()
         waiting.placed(index)
         index += length
         if (length >= 200) return count
       }
     }
-    // At first, the log is too short to matter.
+    assert.deepEqual([0, 0].map(smallBatchesAt), [0, 0])
+    clients = 2
     assert.deepEqual([0, 1, 2, 6000].map(smallBatchesAt), [0, 8, 0, 8])
   })
 
