@@ -87,6 +87,10 @@ export class Target {
     return new Map([...this.#objects].filter(([name]) => posix.dirname(name) === dir))
   }
 
+  isDamaged(name: string): boolean {
+    return this.#damaged.has(name)
+  }
+
   hasDamage(dir: string): boolean {
     return [...this.objectsIn(dir).keys()].some((name) => this.#damaged.has(name))
   }

@@ -143,7 +143,10 @@ export class ArchiveChecks {
       if (!sample) continue
       const { cluster, archive, restorePoint, mustBeLast } = sample
       const catalog = await archive.catalog()
-      const reach = reachOf(catalog, catalog.bases[0]!.revision)
+      // The changes before the first intact base cannot be restored, so a writer need not archive them.
+      const start =
+        catalog.bases.find(({ name }) => !this.#world.target.isDamaged(name)) ?? catalog.bases.at(-1)!
+      const reach = reachOf(catalog, start.revision)
       // A base may temporarily be ahead of the changes. A segment may not, since that means its writer skipped some.
       if (!dir.mayHaveGap && catalog.segments.some(({ first }) => first > reach + 1))
         cluster.broken('archives', `it skips the changes after revision ${reach}, although none were dropped`)
