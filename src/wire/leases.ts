@@ -120,7 +120,7 @@ export interface LeaseQuery {
    * permission on all of their keys. By default, any user can do both.
    */
   readonly etcdRules?: boolean | undefined
-  /** The maximum number of leases in a list, which is ordered by id. Default: all. Release 0a3e9326 always lists all. */
+  /** The maximum number of leases in a list, which is ordered by id. Default: all. Release 0.1.0b always lists all. */
   readonly limit?: number | undefined
   /** The list continues after this id. */
   readonly after?: bigint | undefined

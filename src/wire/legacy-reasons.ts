@@ -2,10 +2,10 @@
 import type { Diagnosis, ErrorCode, ErrorReason } from '../errors.ts'
 
 /**
- * Maps the messages of 6a6adbf, the first release, to reasons, which it does not send. Newer nodes always send a
+ * Maps the messages of 0.1.0a, the first release, to reasons, which it does not send. Newer nodes always send a
  * reason where one of these could match.
  *
- * During a rolling upgrade, followers running 6a6adbf match the same phrases in a newer leader's messages to respond
+ * During a rolling upgrade, followers running 0.1.0a match the same phrases in a newer leader's messages to respond
  * to etcd clients. These phrases must therefore stay in the messages as long as upgrading from that release is
  * supported.
  */
