@@ -47,6 +47,8 @@ export async function checkIntegration(): Promise<void> {
   await run(['dpkg', '--compare-versions', own.trim(), 'gt', MAIL_CLIENT])
   const desktop = await installPackage(await buildPackage(join(work, 'mail-client'), MAIL_CLIENT))
   await assert.rejects(installPackage(DEBIAN_PACKAGE, desktop), { stderr: /unrelated mail client/ })
+  const configure = [join(root, 'var/lib/dpkg/info/balsa.postinst'), 'configure', MAIL_CLIENT] as const
+  assert.match(await run(configure, { ...env, DPKG_ROOT: root }), /To run a node/)
 }
 
 /**

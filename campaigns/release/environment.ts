@@ -1,8 +1,9 @@
 // The command in the environment of a Node.js application.
 import assert from 'node:assert/strict'
-import { mkdtempSync, readFileSync } from 'node:fs'
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { clusterFile } from '../../test/cli/support/local-cluster.ts'
+import { reservePorts } from '../../test/support/ports.ts'
 import { until } from '../../test/support/until.ts'
 import { Background, BARE, run, statusWhen, work } from './machine.ts'
 
@@ -16,6 +17,9 @@ const APPLICATION = {
   NODE_COMPILE_CACHE: join(work, 'compiled'),
   NODE_PRESERVE_SYMLINKS: '1',
   NODE_ENV: 'test',
+  NODE_REPL_EXTERNAL_MODULE: join(work, 'missing'),
+  NODE_USE_ENV_PROXY: '1',
+  HTTPS_PROXY: '127.0.0.1:9',
 }
 
 export async function useNodeOptions(program: string): Promise<void> {
@@ -31,7 +35,7 @@ export async function useNodeOptions(program: string): Promise<void> {
     assert.match(readFileSync(`/proc/${nodes[0]!.pid}/cmdline`, 'utf8'), /--max-old-space-size=3000/)
     const inherited = await balsa('lock', 'job', '--', '/usr/bin/env')
     assert.deepEqual(
-      inherited.match(/^\w*NODE_.*/gm)?.sort(),
+      inherited.match(/^(\w*NODE|HTTPS)_.*/gm)?.sort(),
       Object.entries(APPLICATION)
         .map((pair) => pair.join('='))
         .sort(),
@@ -45,5 +49,28 @@ export async function useNodeOptions(program: string): Promise<void> {
   ] as const) {
     await using node = new Background(serve, withHeap(mib))
     await until(expected, () => node.output.includes(expected), { evidence: () => node.output })
+  }
+}
+
+/** A node whose settings come through a descriptor, and clients that know its CA only from the system's store. */
+export async function useSystemCa(program: string): Promise<void> {
+  const dir = mkdtempSync(join(work, 'authority-'))
+  const [listen, peerListen] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`)
+  await run([program, 'certs', 'init', '--dir', dir, '--node', 'n1=127.0.0.1'], BARE)
+  const [data, tlsCert, tlsKey] = ['data', 'n1.crt', 'n1.key'].map((name) => join(dir, name))
+  writeFileSync(join(dir, 'node.json'), JSON.stringify({ listen, peerListen, data, tlsCert, tlsKey }))
+  const serve = 'BALSA_CONFIG=/dev/fd/3 exec "$0" serve 3<"$1/node.json"'
+  await using _node = new Background(['sh', '-c', serve, program, dir], BARE)
+  const env = { ...BARE, BALSA_ENDPOINTS: `https://${listen}`, SSL_CERT_FILE: join(dir, 'ca.crt') }
+  await statusWhen(
+    (...args) => run([program, '--tls-ca', env.SSL_CERT_FILE, ...args], env),
+    () => true,
+  )
+
+  const lock = ['sh', '-c', `"$0" lock job -- sh -c 'echo kept >&3' 3>&1`, program] as const
+  await assert.rejects(run(lock, env), { stderr: /--tls-ca/ })
+  for (const option of ['--use-system-ca', '--use-openssl-ca']) {
+    const NODE_OPTIONS = `${FOREIGN} ${option} --dns-result-order=ipv4first`
+    assert.equal(await run(lock, { ...env, NODE_OPTIONS }), 'kept\n')
   }
 }

@@ -8,7 +8,7 @@ import { followTutorial } from '../../test/docs/support/tutorial.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { until } from '../../test/support/until.ts'
 import { mountObstacle, refuseSharedDirectory, removeOldCache, repairCache, useBadMounts } from './cache.ts'
-import { useNodeOptions } from './environment.ts'
+import { useNodeOptions, useSystemCa } from './environment.ts'
 import { imageObstacle, isImage, startEngine, useImage } from './image.ts'
 import {
   Background,
@@ -74,6 +74,7 @@ const STEPS: readonly Step[] = [
     run: () => followTutorial({ program: [executable('x64')], env: BARE }),
   },
   { name: 'options', title: "an application's NODE_OPTIONS", run: () => useNodeOptions(executable('x64')) },
+  { name: 'system-ca', title: "a CA in the system's store", run: () => useSystemCa(executable('x64')) },
   { name: 'repair', title: 'concurrent starts with an empty or damaged cache', run: repairCache },
   {
     name: 'old-cache',
@@ -228,6 +229,7 @@ async function usePackage(): Promise<void> {
   const balsa = join(await installPackage(), 'usr/bin/balsa')
   await useNode('deb', [balsa])
   await useNodeOptions(balsa)
+  await useSystemCa(balsa)
   await followHints('deb-hints', balsa, 'balsa', { ...BARE, PATH: `${BARE.PATH}:${dirname(balsa)}` })
 }
 

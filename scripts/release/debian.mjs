@@ -50,7 +50,7 @@ const COMPLETIONS = {
  */
 export function writeDebianPackage({ files, node, arch, epoch }, tree, target) {
   // Debian requires an address, and the project has none of its own.
-  const maintainer = `The Balsa authors <${run('git', ['log', '-1', '--format=%ce']).trim()}>`
+  const maintainer = `The Balsa authors <${run('git', ['log', '-1', '--no-show-signature', '--format=%ce']).trim()}>`
   /** @type {Entry[]} */
   const entries = [
     ['usr/bin/balsa', read('scripts/release/launcher.sh'), 0o755],

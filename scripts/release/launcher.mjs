@@ -5,20 +5,24 @@ import { tmpdir } from 'node:os'
 import { isAbsolute, join } from 'node:path'
 import { getAsset } from 'node:sea'
 import { installIn, START } from './cache.mjs'
-import { acceptedOptions } from './node-options.mjs'
+import { acceptedOptions, applyNetworkOptions, HEAVY_COMMANDS } from './node-options.mjs'
 
 const ADVICE = 'Set XDG_CACHE_HOME to a writable directory that allows executables, or install the .deb.'
 
 const args = process.argv.slice(2)
 // Every option before the command except --json takes a value.
-const command = args.find((arg, i) => !arg.startsWith('-') && !/^--(?!json$)[^=]+$/.test(args[i - 1] ?? ''))
+const command =
+  args.find((arg, i) => !arg.startsWith('-') && !/^--(?!json$)[^=]+$/.test(args[i - 1] ?? '')) ?? ''
+const options = acceptedOptions(command, process.env.NODE_OPTIONS).filter(
+  (option) => !process.execArgv.includes(option),
+)
 
 /** V8 and the allocator read their settings only when a process starts. */
 function restartWithSettings() {
   // A restart closes all descriptors above 2.
-  if (process.channel !== undefined || args.some((arg) => /\/(dev|proc\/self)\/fd\//.test(arg))) return
+  const texts = [...args, ...Object.values(process.env)]
+  if (process.channel !== undefined || /\/(dev|proc\/self)\/fd\/(?![012]\b)/.test(texts.join(' '))) return
   if (process.argv0.startsWith('--')) return
-  const options = acceptedOptions(command, process.env.NODE_OPTIONS)
   const limitsArenas = command === 'serve' && process.env.MALLOC_ARENA_MAX === undefined
   if (options.length === 0 && !limitsArenas) return
   const { execve } = /** @type {{ execve: (file: string, args: string[], env: object) => never }} */ (
@@ -54,7 +58,8 @@ function install() {
   return process.exit(2)
 }
 
-restartWithSettings()
+if (HEAVY_COMMANDS.includes(command)) restartWithSettings()
+applyNetworkOptions(options)
 const directory = install()
 const main = join(directory, 'dist', 'cli', 'main.js')
 // For hints, and for starting the nodes of a local cluster.

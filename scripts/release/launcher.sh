@@ -12,13 +12,17 @@ command_of() {
 
 # NODE_OPTIONS is usually meant for an application and its own Node.js. node-options.mjs has the same lists.
 accepted_options() {
-  case $(command_of "$@") in serve | cluster | restore | archive | check) ;; *) return ;; esac
+  name=$(command_of "$@")
   for word in $BALSA_SAVED_NODE_OPTIONS; do
+    case $word in
+      --use-openssl-ca | --use-system-ca) echo "$word" ;;
+      --dns-result-order=ipv[46]first | --dns-result-order=verbatim) echo "$word" ;;
+    esac
+    case $name in serve | cluster | restore | archive | check) ;; *) continue ;; esac
     case $word in
       --max*= | --max*=*[!0-9]*) ;;
       --max[-_]old[-_]space[-_]size=* | --max[-_]old[-_]space[-_]size-percentage=*) echo "$word" ;;
-      --inspect-port=* | --dns-result-order=*) echo "$word" ;;
-      --enable-source-maps | --use-openssl-ca | --use-system-ca) echo "$word" ;;
+      --inspect-port=* | --enable-source-maps) echo "$word" ;;
     esac
   done
 }
@@ -30,7 +34,7 @@ if [ "$(command_of "$@")" = serve ]; then export MALLOC_ARENA_MAX="${MALLOC_AREN
 
 # The program is beside the real file, but hints name the link that the user ran. PATH may lack readlink.
 BALSA_EXECUTABLE=$(command -p readlink -f -- "$0") || exit
-set -- "${BALSA_EXECUTABLE%/*/*}/lib/balsa/node" --max-semi-space-size=8 $(accepted_options "$@") \
+set -- "${BALSA_EXECUTABLE%/*/*}/lib/balsa/node" --max-semi-space-size=8 --no-use-env-proxy $(accepted_options "$@") \
   "${BALSA_EXECUTABLE%/*/*}/lib/balsa/dist/cli/main.js" "$@"
 case $0 in /*) BALSA_EXECUTABLE=$0 ;; *) BALSA_EXECUTABLE=$PWD/$0 ;; esac
 export BALSA_EXECUTABLE

@@ -36,7 +36,9 @@ const POSTJECT = 'postject@1.0.0-alpha.6'
 const ARCHITECTURES = { x64: 'amd64', arm64: 'arm64' }
 
 const SEA_FUSE = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
-const SEMI_SPACE = '--max-semi-space-size=8'
+
+/** As in launcher.sh. Balsa reads the proxy variables itself, and accepts values with which Node would not start. */
+const NODE_FLAGS = ['--max-semi-space-size=8', '--no-use-env-proxy']
 
 const { version } = readJson(join(ROOT, 'package.json'))
 
@@ -86,7 +88,7 @@ function obstacle() {
 
 /** @param {string} work @param {string} out */
 function writeArtifacts(work, out) {
-  const epoch = run('git', ['log', '-1', '--format=%ct']).toString().trim()
+  const epoch = run('git', ['log', '-1', '--no-show-signature', '--format=%ct']).toString().trim()
   for (const name of ['balsa', 'balsa-client'])
     copyFileSync(join(ROOT, 'packages', `${name}-${version}.tgz`), join(out, `${name}-${version}.tgz`))
   const fixed = [
@@ -148,17 +150,30 @@ function writeExecutable(program, arch, work, target) {
     platform: 'node',
   })
   const config = {
-    ...{ main: 'balsa.cjs', output: 'blob', disableExperimentalSEAWarning: true, execArgv: [SEMI_SPACE] },
+    ...{ main: 'balsa.cjs', output: 'blob', disableExperimentalSEAWarning: true, execArgv: NODE_FLAGS },
     // Ignores NODE_OPTIONS; see node-options.mjs.
     execArgvExtension: 'none',
     assets: Object.fromEntries(Object.keys(assets).map((name) => [name, name])),
   }
   writeFileSync(join(work, 'sea.json'), JSON.stringify(config))
   run(join(nodePackage(process.arch), 'bin', 'node'), ['--experimental-sea-config', 'sea.json'], work)
-  copyFileSync(join(nodePackage(arch), 'bin', 'node'), target)
+  writeFileSync(target, withoutReplVariable(readFileSync(join(nodePackage(arch), 'bin', 'node'))))
   chmodSync(target, 0o755)
   const postject = join(tool(POSTJECT), 'dist', 'cli.js')
   run(process.execPath, [postject, target, 'NODE_SEA_BLOB', join(work, 'blob'), '--sentinel-fuse', SEA_FUSE])
+}
+
+/**
+ * A Node.js that ignores NODE_OPTIONS refuses to start if this variable is set, and no flag changes that. The executable
+ * has no REPL, so it gets to look for a name that nobody sets.
+ *
+ * @param {Buffer} node the binary, which is modified
+ */
+function withoutReplVariable(node) {
+  const offset = node.indexOf('\0NODE_REPL_EXTERNAL_MODULE\0')
+  if (offset < 0) throw new Error(`Node.js ${NODE_VERSION} does not read NODE_REPL_EXTERNAL_MODULE`)
+  node.write('\0VOID', offset)
+  return node
 }
 
 /**

@@ -1,17 +1,42 @@
 // NODE_OPTIONS is usually meant for an application and its own Node.js, so the executable takes only a part of it.
 // launcher.sh has the same lists.
 
-/** The commands that may need a larger heap, or that connect to S3. */
-const COMMANDS = ['serve', 'cluster', 'restore', 'archive', 'check']
+/** The commands that may need a larger heap. */
+export const HEAVY_COMMANDS = ['serve', 'cluster', 'restore', 'archive', 'check']
 
-const OPTIONS = [
+const HEAVY_OPTIONS = [
   /^--max[-_]old[-_]space[-_]size(-percentage)?=\d+$/,
-  /^--(inspect-port|dns-result-order)=/,
-  /^--(enable-source-maps|use-openssl-ca|use-system-ca)$/,
+  /^--inspect-port=/,
+  /^--enable-source-maps$/,
 ]
 
-/** @param {string | undefined} command */
+/** Any command may need these to reach a node. */
+const NETWORK_OPTIONS = [/^--use-(openssl|system)-ca$/, /^--dns-result-order=(ipv[46]first|verbatim)$/]
+
+/** @param {string} command */
 export function acceptedOptions(command, nodeOptions = '') {
-  if (!COMMANDS.includes(command ?? '')) return []
-  return nodeOptions.split(/\s+/).filter((word) => OPTIONS.some((option) => option.test(word)))
+  const options = [...NETWORK_OPTIONS, ...(HEAVY_COMMANDS.includes(command) ? HEAVY_OPTIONS : [])]
+  return nodeOptions.split(/\s+/).filter((word) => options.some((option) => option.test(word)))
 }
+
+/**
+ * Applies the network options to this process, which was started without them.
+ *
+ * @param {readonly string[]} options
+ */
+export function applyNetworkOptions(options) {
+  const order = options.findLast((option) => option.startsWith('--dns-result-order='))?.split('=')[1]
+  if (order !== undefined)
+    process.getBuiltinModule('node:dns').setDefaultResultOrder(/** @type {'verbatim'} */ (order))
+  const replacesBundled = options.includes('--use-openssl-ca')
+  if (!replacesBundled && !options.includes('--use-system-ca')) return
+  const tls = /** @type {Authorities} */ (/** @type {unknown} */ (process.getBuiltinModule('node:tls')))
+  const kinds = ['system', replacesBundled ? 'extra' : 'default']
+  tls.setDefaultCACertificates(kinds.flatMap((kind) => tls.getCACertificates(kind)))
+}
+
+/**
+ * @typedef {object} Authorities the part of `node:tls` that Node 20's types lack
+ * @property {(kind: string) => string[]} getCACertificates
+ * @property {(certificates: string[]) => void} setDefaultCACertificates
+ */

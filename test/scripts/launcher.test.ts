@@ -13,7 +13,7 @@ describe("the Debian package's launcher", { skip: process.platform === 'win32' }
     const usr = join(cwd, 'my usr')
     for (const path of ['bin', 'lib/balsa']) mkdirSync(join(usr, path), { recursive: true })
     copyFileSync(new URL('../../scripts/release/launcher.sh', import.meta.url), join(usr, 'bin/balsa'))
-    writeFileSync(join(usr, 'lib/balsa/node'), '#!/bin/sh\necho "$BALSA_EXECUTABLE|$2|$3"', { mode: 0o755 })
+    writeFileSync(join(usr, 'lib/balsa/node'), '#!/bin/sh\necho "$BALSA_EXECUTABLE|$3|$4"', { mode: 0o755 })
     const links = {
       absolute: join(usr, 'bin/balsa'),
       relative: 'my usr/bin/balsa',
@@ -51,16 +51,17 @@ describe("the Debian package's launcher", { skip: process.platform === 'win32' }
     copyFileSync(new URL('../../scripts/release/launcher.sh', import.meta.url), join(cwd, 'bin/balsa'))
     const script = '#!/bin/sh\nprintf "%s\\n" "$NODE_OPTIONS" "$BALSA_SAVED_NODE_OPTIONS" "$@"'
     writeFileSync(join(cwd, 'lib/balsa/node'), script, { mode: 0o755 })
-    const flags = [...process.allowedNodeEnvironmentFlags, '--max_old_space_size', '--use-system-ca']
+    const network = ['--use-openssl-ca', '--use-system-ca', '--dns-result-order=ipv4first']
+    const flags = [...process.allowedNodeEnvironmentFlags, '--max_old_space_size', ...network]
     const NODE_OPTIONS = flags.flatMap((flag) => [flag, `${flag}=`, `${flag}=1`, `${flag}=1G`]).join(' ')
     for (const command of Object.keys(COMMANDS)) {
       const output = execFileSync('/bin/sh', ['bin/balsa', command], { cwd, env: { NODE_OPTIONS } })
-      const [seen, saved, , ...args] = output.toString().split('\n')
+      const [seen, saved, , , ...args] = output.toString().split('\n')
       assert.deepEqual([seen, saved], ['', NODE_OPTIONS])
       assert.deepEqual(args.slice(0, -3), acceptedOptions(command, NODE_OPTIONS), command)
     }
     const documented = ['--max-old-space-size=4096', '--enable-source-maps', '--inspect-port=9229']
     assert.deepEqual(acceptedOptions('serve', `-r x --inspect ${documented.join(' ')}`), documented)
-    assert.deepEqual(acceptedOptions('once', NODE_OPTIONS), [])
+    assert.deepEqual(new Set(acceptedOptions('once', NODE_OPTIONS)), new Set(network))
   })
 })
