@@ -8,6 +8,11 @@ const http = process.getBuiltinModule('node:http')
 /** The standard rules of web application firewalls refuse requests without one. */
 const USER_AGENT = 'balsa'
 
+/** With NODE_USE_ENV_PROXY, Node's global agents would choose a proxy a second time, and by other rules. */
+const POOL_OPTIONS = { keepAlive: true, timeout: 5000 }
+const HTTP_POOL = new http.Agent(POOL_OPTIONS)
+const HTTPS_POOL = new https.Agent(POOL_OPTIONS)
+
 export interface HttpOptions {
   /** See `proxyFor`. */
   readonly proxy: URL | undefined
@@ -45,7 +50,6 @@ export async function sendRequest(
   const options: RequestOptions = {
     method,
     headers: fields,
-    ...(!keepAlive && { agent: false }),
     ca,
     signal: stop.signal,
     timeout: idleTimeoutMs,
@@ -71,11 +75,13 @@ export async function sendRequest(
   const timeOut = (): void => stop.abort(new Error(`no activity for ${idleTimeoutMs} ms`))
   // The request's own timeout starts only once the tunnel is open.
   const tunnelTimer = options.agent ? setTimeout(timeOut, idleTimeoutMs) : undefined
+  const isPlain = server.protocol === 'http:'
+  options.agent ??= keepAlive && (isPlain ? HTTP_POOL : HTTPS_POOL)
   signal?.addEventListener('abort', cancel)
   try {
     signal?.throwIfAborted()
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
-      const request = (server.protocol === 'http:' ? http : https).request(server, options, resolve)
+      const request = (isPlain ? http : https).request(server, options, resolve)
       request.on('error', reject).on('timeout', timeOut)
       request.on('proxyConnect', ({ statusCode }: { statusCode: number }) => {
         clearTimeout(tunnelTimer)

@@ -134,8 +134,8 @@ it('has only one HTTP client for other services', () => {
   const senders = readdirSync(root, { recursive: true, encoding: 'utf8' })
     .map((file) => file.replaceAll('\\', '/'))
     .filter((file) => /\.tsx?$/.test(file) && sends.test(readFileSync(new URL(file, root), 'utf8')))
-  // These call only Balsa itself: a local cluster's manager, and the node that serves the console.
-  const own = ['cli/cluster/manager.ts', 'console/ui/calls.ts', 'tools/chaos/local/target.ts']
+  // The console runs in a browser, and calls only the node that serves it.
+  const own = ['console/ui/calls.ts']
   assert.deepEqual(
     senders.filter((file) => !own.includes(file)),
     ['outbound/http-request.ts'],

@@ -1,7 +1,11 @@
-import { createServer, type IncomingMessage, type Server } from 'node:http'
+import { createServer, type IncomingMessage, request as send, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { json } from 'node:stream/consumers'
 
 const HOST = '127.0.0.1'
+
+/** A request may wait for nodes to start or stop. */
+const RESPONSE_TIMEOUT_MS = 300_000
 
 /** The body is sent as JSON. */
 export interface JsonResponse {
@@ -43,4 +47,17 @@ export class LoopbackServer implements AsyncDisposable {
     this.#server.closeAllConnections()
     await closed
   }
+}
+
+/** Calls a `LoopbackServer`. With NODE_USE_ENV_PROXY, `fetch` would send the request and its credentials to a proxy. */
+export async function callLoopback(
+  method: 'PUT' | 'DELETE',
+  url: string,
+  { headers, body }: { readonly headers?: Record<string, string>; readonly body?: unknown },
+): Promise<JsonResponse> {
+  const options = { method, headers, agent: false, signal: AbortSignal.timeout(RESPONSE_TIMEOUT_MS) }
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    send(url, options, resolve).on('error', reject).end(JSON.stringify(body))
+  })
+  return { status: response.statusCode ?? 0, body: await json(response) }
 }

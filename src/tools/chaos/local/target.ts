@@ -8,6 +8,7 @@ import { FaultsError } from '../faults-error.ts'
 import { type LinkFaults, NO_LINK_FAULTS } from '../relay/link-faults.ts'
 import type { ChaosTarget, FaultKind, Slowness } from '../target.ts'
 import { pollUntilOk } from '../waiting.ts'
+import { callLoopback } from './loopback-server.ts'
 import { isProcessAlive, pidFromStatus } from './processes.ts'
 import { reasonOf } from '../../../system-errors.ts'
 
@@ -221,14 +222,14 @@ export class LocalTarget implements ChaosTarget {
   }
 
   async #put(path: string, body: unknown): Promise<void> {
-    const request = { method: 'PUT', body: JSON.stringify(body) }
-    const response = await fetch(`http://${this.#control}${path}`, request).catch((error: Error) => {
-      const reason = error.cause instanceof Error ? error.cause.message : error.message
+    const url = `http://${this.#control}${path}`
+    const response = await callLoopback('PUT', url, { body }).catch((error: Error) => {
       throw new FaultsError(
-        `cannot reach the relay at ${this.#control} (${reason}): is the cluster still running?`,
+        `cannot reach the relay at ${this.#control} (${error.message}): is the cluster still running?`,
       )
     })
-    if (!response.ok) throw new FaultsError(`the relay rejected ${path}: ${await response.text()}`)
+    if (response.status !== 200)
+      throw new FaultsError(`the relay rejected ${path}: ${JSON.stringify(response.body)}`)
   }
 
   async #waitFor(description: string, condition: () => boolean | Promise<boolean>): Promise<void> {
