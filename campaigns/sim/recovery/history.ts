@@ -67,11 +67,11 @@ export class History {
     return own !== undefined && keysText(within(own.keys, prefix)) === keysText(keys)
   }
 
-  /** True if this history skipped the state's revision, but inherited exactly its keys with the prefix. */
+  /** True if this history skipped the state's revision, but inherited or later had exactly its keys with the prefix. */
   hasSkipped(state: State, prefix: string): boolean {
-    const { upTo = Infinity } = this.inherited ?? {}
-    const isSkipped = state.revision > upTo && this.at(state.revision).length === 0
-    return isSkipped && this.has({ ...state, revision: upTo }, prefix)
+    if (this.inherited === undefined || this.at(state.revision).length > 0) return false
+    const later = this.states.map(({ revision }) => revision).filter((revision) => revision > state.revision)
+    return [this.inherited.upTo, ...later].some((revision) => this.has({ ...state, revision }, prefix))
   }
 
   /**
