@@ -38,6 +38,8 @@ interface Payer {
  */
 export class Scheduler {
   readonly clock: Clock
+  /** Called between turns, but only while the node is busy. */
+  onBusyTurn: (() => void) | undefined
   readonly #queues = TURN_LIMITS_MS.map(() => new FairQueue<() => void>())
   #nextTurn: (() => void)[] = []
   #isTurnScheduled = false
@@ -146,6 +148,7 @@ export class Scheduler {
 
   readonly #startTurn = (): void => {
     this.#isTurnScheduled = false
+    this.onBusyTurn?.()
     this.#spentMs = 0
     this.#chargedUntil = -Infinity
     if (this.#nextTurn.length > 0) for (const resume of this.#nextTurn.splice(0)) resume()

@@ -27,7 +27,12 @@ const LEASES = [
 ]
 const RECOVERY = ['src/backup/', 'src/standby/']
 const RECOVERY_COMMANDS = ['src/cli/backup/', 'src/cli/commands/backup/']
-const SCHEDULING = ['src/scheduler.ts', 'src/fair-queue.ts', 'src/server/memory-ledger.ts']
+const SCHEDULING = [
+  'src/scheduler.ts',
+  'src/fair-queue.ts',
+  'src/server/memory-ledger.ts',
+  'src/server/garbage-limit.ts',
+]
 const ETCD_API = ['src/api/etcd/', 'src/api/queue/', 'protos/etcd/']
 
 const POWER_CUTS = ['campaigns/power-cuts/', ...DURABILITY]

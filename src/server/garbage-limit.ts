@@ -1,0 +1,51 @@
+import { getHeapStatistics } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+
+/** A forced collection pauses the node, so there is none while V8 holds less than this share of the memory limit. */
+const SAFE_SHARE = 1 / 2
+
+/** Nor is there one until buffers have grown by this share, because they may all be in use. */
+const GROWTH_SHARE = 1 / 8
+
+/** The memory that V8 manages. */
+export interface Heap {
+  /** In bytes, including garbage. */
+  sizes(): { readonly objects: number; readonly buffers: number }
+  collect(): void
+}
+
+/**
+ * Returns a function for a busy node to call, which collects garbage if buffers threaten the memory limit.
+ *
+ * Node.js 24 frees no buffer while a full collection is marking. If other processes keep V8's threads from running,
+ * that takes half a second, in which large values leave several hundred megabytes of garbage.
+ */
+export function garbageLimit(limitBytes: number, heap: Heap): () => void {
+  let fewestBuffers = Infinity
+  return () => {
+    const { objects, buffers } = heap.sizes()
+    fewestBuffers = Math.min(fewestBuffers, buffers)
+    if (objects + buffers < SAFE_SHARE * limitBytes) return
+    if (buffers - fewestBuffers < GROWTH_SHARE * limitBytes) return
+    heap.collect()
+    fewestBuffers = heap.sizes().buffers
+  }
+}
+
+/** The heap of this process. */
+export function processHeap(setV8Flag: (flag: string) => void): Heap {
+  let gc: ((options?: { type: 'minor' }) => void) | undefined
+  return {
+    sizes() {
+      const { total_physical_size: objects, external_memory: buffers } = getHeapStatistics()
+      return { objects, buffers }
+    },
+    collect() {
+      if (gc === undefined) setV8Flag('--expose-gc')
+      gc ??= runInNewContext('gc') as NonNullable<typeof gc>
+      gc()
+      // Another thread is left to free the buffers, but the next collection finishes its work.
+      gc({ type: 'minor' })
+    },
+  }
+}
