@@ -203,6 +203,8 @@ describe('the site', { skip: NO_BROWSER }, () => {
   ] as const) {
     it(`cuts off no code or table at a width of ${width}`, async () => {
       await using tab = await open('/', width)
+      // Vue must have hydrated the page before its content is replaced.
+      await tab.page.waitForFunction(`'__vue_app__' in document.querySelector('#app')`)
       const files = readdirSync(join(ROOT, 'site/dist'), { recursive: true, encoding: 'utf8' })
       const clipped: string[] = []
       for (const file of files.filter((file) => file.endsWith('.html'))) {
