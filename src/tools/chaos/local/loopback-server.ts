@@ -1,6 +1,9 @@
-import { createServer, type IncomingMessage, request as send, type Server } from 'node:http'
+import type { IncomingMessage, Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { json } from 'node:stream/consumers'
+
+/** An import would also load Node's WebSocket client into every node. */
+const { createServer, request: send } = process.getBuiltinModule('node:http')
 
 const HOST = '127.0.0.1'
 
