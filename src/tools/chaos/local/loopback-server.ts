@@ -1,6 +1,6 @@
 import type { IncomingMessage, Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { json } from 'node:stream/consumers'
+import { text } from 'node:stream/consumers'
 
 /** An import would also load Node's WebSocket client into every node. */
 const { createServer, request: send } = process.getBuiltinModule('node:http')
@@ -62,5 +62,5 @@ export async function callLoopback(
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
     send(url, options, resolve).on('error', reject).end(JSON.stringify(body))
   })
-  return { status: response.statusCode ?? 0, body: await json(response) }
+  return { status: response.statusCode ?? 0, body: JSON.parse((await text(response)) || '{}') as unknown }
 }
