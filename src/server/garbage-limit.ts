@@ -1,5 +1,9 @@
 import { getHeapStatistics } from 'node:v8'
 import { runInNewContext } from 'node:vm'
+import { MIB } from '../units.ts'
+
+/** A larger node has more room for garbage, and collecting its heap in one pause could cause an election. */
+const MAX_LIMIT_BYTES = 1024 * MIB
 
 /** A forced collection pauses the node, so there is none while V8 holds less than this share of the memory limit. */
 const SAFE_SHARE = 1 / 2
@@ -15,12 +19,13 @@ export interface Heap {
 }
 
 /**
- * Returns a function for a busy node to call, which collects garbage if buffers threaten the memory limit.
+ * Returns a function for a small, busy node to call, which collects garbage if buffers threaten the memory limit.
  *
  * Node.js 24 frees no buffer while a full collection is marking. If other processes keep V8's threads from running,
  * that takes half a second, in which large values leave several hundred megabytes of garbage.
  */
-export function garbageLimit(limitBytes: number, heap: Heap): () => void {
+export function garbageLimit(limitBytes: number, heap: Heap): (() => void) | undefined {
+  if (limitBytes > MAX_LIMIT_BYTES) return undefined
   let fewestBuffers = Infinity
   return () => {
     const { objects, buffers } = heap.sizes()

@@ -15,7 +15,7 @@ function collections(turns: number, objects: number, isGarbage: boolean): number
       if (isGarbage) buffers = 0
     },
   })
-  for (; turn < turns; turn++, buffers++) check()
+  for (; turn < turns; turn++, buffers++) check!()
   return collected
 }
 
@@ -27,6 +27,10 @@ describe('the limit on garbage', () => {
   it('does not collect in every turn if that memory is in use', () => {
     assert.deepEqual(collections(170, 28, false), [100, 132, 164])
     assert.deepEqual(collections(70, 150, true), [32, 64])
+  })
+
+  it('never pauses a large node', () => {
+    assert.equal(garbageLimit(2048 * MIB, processHeap(setFlagsFromString)), undefined)
   })
 
   it('has freed old buffers by the time a collection returns', () => {
