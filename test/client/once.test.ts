@@ -44,8 +44,11 @@ describe('runOnce', () => {
     assert.deepEqual(others, [{ ran: false }, { ran: false }])
     assert.equal((await client.get('one/done'))?.text(), `${ran!.result}`)
     assert.deepEqual(await client.runOnce('one', mustNotRun), { ran: false })
+    // The last call did not wait for its claim, whose lease is granted before this write and revoked later.
+    await client.put('barrier', '')
     await until('one lease', async () => (await client.leases()).length === 1)
-    assert.equal((await client.leases())[0]!.ttlMs, 86_401_000)
+    const [lease] = await client.leases()
+    assert.deepEqual([lease!.id, lease!.ttlMs], [(await client.get('one/done'))!.lease, 86_401_000])
   })
 
   it("lists a first attempt with its lock's token", async () => {
