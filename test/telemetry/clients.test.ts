@@ -191,6 +191,15 @@ describe('hot keys', () => {
     )
   })
 
+  it('include a large list on a node that serves only one of its later pages', () => {
+    const node = new Node()
+    const page = { revision: 1, entries: EncodedEntries.of([Buffer.alloc(100_000)], 1) }
+    node.read(node.connect('lister'), rangeRead('orders/999\0', 'orders0'), page)
+    const { hotPrefixes } = node.report()
+    assert.deepEqual(hotPrefixes.map(named), [['orders/', 'lister']])
+    assert.deepEqual([hotPrefixes[0]!.readsPerSecond, hotPrefixes[0]!.listsPerSecond], [1, 0])
+  })
+
   it('are truncated', () => {
     const node = new Node()
     for (let i = 0; i < 5; i++) node.get(node.connect('app'), 'k'.repeat(5000))
@@ -204,7 +213,7 @@ describe('hot keys', () => {
       return [text(key), access]
     }
     assert.deepEqual(useOf('pods/', 'pods0'), ['pods/', 'list'])
-    assert.deepEqual(useOf('pods/web-7\0', 'pods0'), ['pods/', 'read'])
+    assert.deepEqual(useOf('pods/web-7\0', 'pods0'), ['pods/', 'page'])
     assert.deepEqual(useOf('log/a', 'log/m'), ['log/', 'list'])
     assert.deepEqual(useOf('\0'), ['', 'list'])
     assert.deepEqual(useOf('one', 'one\0'), ['one', 'read'])

@@ -24,7 +24,7 @@ const MIN_SAMPLES = 3
  */
 const MIN_LOAD = 5
 
-/** A list counts as two requests, plus one per this many bytes, so that even a single large one is shown. */
+/** A list counts as two requests, plus one per this many bytes of any page, so that a single large page is shown. */
 const LIST_BYTES_PER_REQUEST = 16 * 1024
 
 /**
@@ -116,8 +116,8 @@ export class HotKeys {
       .flatMap((generation) => [...generation[kind].tallies])
       .filter(([, { samples, reads, writes }]) => samples >= Math.min(MIN_SAMPLES, reads + writes))
     const loads = new Map<string, number>()
-    for (const [key, { reads, writes, lists, bytes }] of reliable) {
-      const listLoad = lists > 0 ? lists + bytes / LIST_BYTES_PER_REQUEST : 0
+    for (const [key, { reads, writes, lists, listedBytes }] of reliable) {
+      const listLoad = lists + listedBytes / LIST_BYTES_PER_REQUEST
       loads.set(key, (loads.get(key) ?? 0) + reads + writes + listLoad)
     }
     const tallies = reliable.filter(([key]) => loads.get(key)! >= MIN_LOAD)

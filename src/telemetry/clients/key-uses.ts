@@ -74,8 +74,8 @@ function rangeUse(range: KeyRange, access: 'read' | 'write', bytes: number): Key
   const { from } = range
   if (isSingleKey(range)) return keyUse(from, access, bytes)
   // A later page of a list starts right after a key, which is that key followed by a zero.
-  const isList = access === 'read' && (from.length <= 1 || from.at(-1) !== 0)
-  return { key: prefixOf(range), isPrefix: true, access: isList ? 'list' : access, bytes }
+  const reading = from.length > 1 && from.at(-1) === 0 ? 'page' : 'list'
+  return { key: prefixOf(range), isPrefix: true, access: access === 'read' ? reading : access, bytes }
 }
 
 /** The longest prefix that all keys in a range share. All pages of a list have the same one. */

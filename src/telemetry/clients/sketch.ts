@@ -9,7 +9,8 @@ const MAX_CLIENTS = 8
 /** Keys are ranked by load, in which this many bytes count as one request. */
 export const BYTES_PER_REQUEST = 1024
 
-export type Access = 'read' | 'write' | 'list'
+/** A `list` is the first page of a range read, and a `page` is a later one. */
+export type Access = 'read' | 'write' | 'list' | 'page'
 
 /** What was sampled for a key since it entered the sketch. The counts are scaled up to all requests. */
 export interface Tally {
@@ -17,6 +18,8 @@ export interface Tally {
   writes: number
   lists: number
   bytes: number
+  /** The part of `bytes` that range reads returned. */
+  listedBytes: number
   samples: number
   /** Includes what the key may have had before it entered, so it is an upper bound. */
   load: number
@@ -46,12 +49,22 @@ export class Sketch {
     let tally = this.tallies.get(key)
     if (tally === undefined) {
       if (this.tallies.size >= CAPACITY) this.#evict()
-      tally = { reads: 0, writes: 0, lists: 0, bytes: 0, samples: 0, load: this.#evictedLoad, clients: [] }
+      tally = {
+        reads: 0,
+        writes: 0,
+        lists: 0,
+        bytes: 0,
+        listedBytes: 0,
+        samples: 0,
+        load: this.#evictedLoad,
+        clients: [],
+      }
       this.tallies.set(key, tally)
     }
     if (access === 'write') tally.writes += requests
     else tally.reads += requests
     if (access === 'list') tally.lists += requests
+    if (access === 'list' || access === 'page') tally.listedBytes += bytes
     tally.bytes += bytes
     tally.samples++
     tally.load += requests + bytes / BYTES_PER_REQUEST

@@ -20,6 +20,10 @@ describe('a cluster with 200 clients', () => {
   it('names the one that lists a large prefix and the one that hammers a key', async () => {
     await using cluster = await TestCluster.start({ electionMs: 2000, flags: { '--warm-up': 'off' } })
     const endpoints = cluster.nodes.map(({ clientAddress }) => clientAddress)
+    // Reading from any node spreads a client's load over three connections, which makes it harder to find.
+    await using lister = new BalsaClient({ endpoints, name: 'lister', readFrom: 'any', timeoutMs: 30_000 })
+    // It connects early, so that those requests do not outnumber the few pages that it gets on a busy machine.
+    await lister.get('orders/0')
     const loader = cluster.client({ timeoutMs: 30_000 })
     for (let from = 0; from < LISTED_KEYS; from += 5000)
       await loader.putMany(
@@ -40,16 +44,14 @@ describe('a cluster with 200 clients', () => {
         await Promise.all(loops).finally(() => Promise.all(clients.map((client) => client.close())))
       },
     }
+    const repeat = async (step: () => Promise<unknown>): Promise<void> => {
+      while (isRunning) await step()
+    }
     const start = async (name: string, step: (client: BalsaClient) => Promise<unknown>): Promise<void> => {
-      // Reading from any node spreads a client's load over three connections, which makes it harder to find.
-      const readFrom = name === 'lister' ? 'any' : 'leader'
-      const client = new BalsaClient({ endpoints, name, readFrom, timeoutMs: 30_000 })
+      const client = new BalsaClient({ endpoints, name, readFrom: 'leader', timeoutMs: 30_000 })
       clients.push(client)
       await client.connect()
-      const loop = async () => {
-        while (isRunning) await step(client)
-      }
-      loops.push(loop())
+      loops.push(repeat(() => step(client)))
     }
     const starts: Promise<void>[] = []
     for (let i = 0; i < CLIENTS - CULPRITS.length; i++) {
@@ -62,10 +64,10 @@ describe('a cluster with 200 clients', () => {
     }
     await Promise.all(starts)
     const startedAt = performance.now()
-    await Promise.all([
-      start('lister', (client) => client.scan({ prefix: 'orders/' }).toArray()),
-      start('hammer', (client) => Promise.all(Array.from({ length: 100 }, () => client.get('flags/beta')))),
-    ])
+    loops.push(repeat(() => lister.scan({ prefix: 'orders/' }).toArray()))
+    await start('hammer', (client) =>
+      Promise.all(Array.from({ length: 100 }, () => client.get('flags/beta'))),
+    )
 
     await sleep(startedAt + LOOK_AFTER_MS - performance.now())
     const terminal = realWorld({ env: { NO_COLOR: '1' } })
