@@ -332,8 +332,15 @@ describe('the counterexample for', () => {
     const deliverEntries = script.lose('append')
     assert.ok(script.put('new').settled)
     script.cutPower(script.leader)
-    script.awaitSuccessor()
+    const successor = script.awaitSuccessor()
+    const follower = script.calm.world.node(script.followers.find((id) => id !== successor)!)
+    // Until a heartbeat names the new leader, the follower refuses reads, and clients then avoid it.
+    while (follower.replica!.status.leader === undefined) script.calm.advance(5)
+    const atFollower = new RecordedRead('key')
+    follower.store!.read(atFollower)
     script.expectNoStaleRead('new', deliverEntries)
+    script.calm.advance(2 * MOMENT_MS)
+    assert.deepEqual(atFollower.responses, ['new'])
   })
 
   stage('READ_COVERS_HELD', 3, (script) => {
