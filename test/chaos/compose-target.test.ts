@@ -23,6 +23,8 @@ class FakeEngine {
   freeKib = '100000'
   /** The number of pause attempts that will still fail, as happens on a busy machine. */
   unfreezable = 0
+  /** The PIDs of processes that have exited, although the engine still reports them. */
+  readonly exited = new Set<number>()
   #next = 100
 
   constructor() {
@@ -41,6 +43,8 @@ class FakeEngine {
     if (words[1] === 'logs') return `${words.slice(2).join(' ')}\n`
     const container = this.containers.get(words.at(-1)!)
     assert.ok(container, `no container ${words.at(-1)}`)
+    if (words[1] === 'kill' && this.exited.has(container.pid))
+      throw new FaultsError('container is not running')
     const states: Record<string, string> = { kill: 'exited', stop: 'exited', pause: 'paused' }
     container.state = states[words[1]!] ?? 'running'
     if (container.state === 'exited') container.pid = 0
@@ -55,6 +59,8 @@ class FakeEngine {
   }
 
   #inside(pid: number, [program = '', ...args]: string[], input: string): string {
+    if (this.exited.has(pid))
+      throw new FaultsError(`nsenter: cannot open /proc/${pid}/ns/net: No such file or directory`)
     if (this.missing.has(program)) throw new FaultsError(`${program} is not there`)
     if (program === 'iptables-restore') this.rules.set(pid, input)
     if (program === 'tc' && args[0] === '-batch') this.queues.set(pid, input)
@@ -129,6 +135,26 @@ describe('a Compose project as a target', () => {
     engine.containers.get('c-n1')!.address = '10.0.0.9'
     await target.start('n1')
     assert.deepEqual(engine.rulesOf('n2'), ['-A BALSA-CHAOS -s 10.0.0.9 -j DROP'])
+  })
+
+  it('cuts, heals and kills although a node has just exited', async () => {
+    const engine = new FakeEngine()
+    const target = await open(engine)
+    await target.cut('n1', 'n2')
+    engine.exited.add(engine.containers.get('c-n2')!.pid)
+    await target.cut('n1', 'n3')
+    assert.equal(engine.rulesOf('n3').length, 1)
+    await target.heal()
+    assert.deepEqual(engine.rulesOf('n3'), [])
+    await (await open(engine)).kill('n2')
+    assert.equal(engine.containers.get('c-n2')!.state, 'exited')
+  })
+
+  it('fails if it cannot change the rules of a running node', async () => {
+    const engine = new FakeEngine()
+    const target = await open(engine)
+    engine.missing.add('iptables-restore')
+    await assert.rejects(target.cut('n1', 'n2'), /iptables-restore is not there/)
   })
 
   it('batches concurrent requests into one write', async () => {

@@ -73,9 +73,15 @@ class ComposeTarget implements ChaosTarget {
   async kill(id: string): Promise<void> {
     const { container, state } = await this.#find(id)
     if (state === 'exited') return
+    const preventRestart = (): Promise<string> => this.#project.docker('stop', '--time', '0', container)
     // The node has exited and has no process right now, but Docker is about to restart it.
-    if (state === 'restarting') await this.#project.docker('stop', '--time', '0', container)
-    else await this.#project.docker('kill', '--signal', 'KILL', container)
+    if (state === 'restarting') await preventRestart()
+    else {
+      await this.#project.docker('kill', '--signal', 'KILL', container).catch((error: unknown) => {
+        if (!/is not running|is restarting/.test(String(error))) throw error
+        return preventRestart()
+      })
+    }
   }
 
   async stop(id: string): Promise<void> {
@@ -358,7 +364,9 @@ class ComposeLinks {
 
   /** Removes rules left behind by an interrupted run. */
   async clearLeftovers(pids: readonly number[]): Promise<void> {
-    await Promise.all(pids.map((pid) => this.#project.runInNetworkOf(pid, 'sh', ['-c', CLEAR_SCRIPT])))
+    await Promise.all(
+      pids.map((pid) => this.#project.runInNetworkOf(pid, 'sh', ['-c', CLEAR_SCRIPT]).catch(ignoreExited)),
+    )
   }
 
   /** Drops everything that `from` sends to `to`. */
@@ -397,7 +405,9 @@ class ComposeLinks {
   async #install(): Promise<void> {
     if (this.#cuts.size === 0 && this.#slow.size === 0 && this.#installed.size === 0) return
     const nodes = await this.#project.nodes()
-    await Promise.all(nodes.filter(({ pid }) => pid > 0).map((node) => this.#installOn(node, nodes)))
+    await Promise.all(
+      nodes.filter(({ pid }) => pid > 0).map((node) => this.#installOn(node, nodes).catch(ignoreExited)),
+    )
   }
 
   async #installOn({ id, pid }: NodeContainer, nodes: readonly NodeContainer[]): Promise<void> {
@@ -435,6 +445,11 @@ class ComposeLinks {
       mbitPerSecond: Math.min(...ends.map((end) => end?.mbitPerSecond ?? Infinity)),
     }
   }
+}
+
+/** A node can exit right after its PID was looked up, as on a full disk. Its namespace and rules are gone with it. */
+function ignoreExited(error: unknown): void {
+  if (!/\/ns\/net: No such (?:file|process)/.test(String(error))) throw error
 }
 
 /** Packet loss on the traffic that a node receives from one peer. */
