@@ -126,4 +126,16 @@ export const SNAPSHOTS: readonly Mutant[] = [
     ],
     caughtBy: tests('raft/snapshots'),
   },
+  {
+    name: 'superseded-snapshot-reported',
+    mistake: 'The end of a superseded snapshot transfer counts as the failure of its successor',
+    edits: [
+      {
+        file: 'src/replica/state/snapshot-sender.ts',
+        find: `isLatest() ? position : 'superseded'`,
+        replace: `position`,
+      },
+    ],
+    caughtBy: tests('campaigns/sim/behind'),
+  },
 ]

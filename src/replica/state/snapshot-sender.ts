@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import type { SnapshotRequest } from '../../raft/boundary.ts'
-import type { LogIndex, LogPosition } from '../../raft/types.ts'
+import type { LogIndex, LogPosition, NodeId } from '../../raft/types.ts'
 import type { SnapshotCursor, StateSnapshot } from '../../storage/snapshot/snapshot.ts'
 import type { SnapshotSource, SnapshotTransfer, Transport } from '../../transport/transport.ts'
 import type { Checkpointer } from './checkpointer.ts'
@@ -24,12 +24,15 @@ interface OutgoingSnapshot {
 }
 
 /**
- * Sends snapshots from the leader to followers. Several can run concurrently, each with its own view of the state
- * (§5).
+ * Sends snapshots from the leader to followers, each with its own view of the state (§5).
+ *
+ * A follower gets one at a time, because it discards an incomplete snapshot when it is offered another: two transfers
+ * would interrupt each other forever. The core requests a second one if it has stopped waiting for the first, as when
+ * the follower rejoins with a new disk.
  */
 export class SnapshotSender {
   readonly #deps: SnapshotSenderDeps
-  readonly #inProgress = new Set<OutgoingSnapshot>()
+  readonly #inProgress = new Map<NodeId, OutgoingSnapshot>()
   #nextId: number
 
   constructor(deps: SnapshotSenderDeps) {
@@ -38,37 +41,42 @@ export class SnapshotSender {
   }
 
   /**
-   * Resolves to the snapshot's last entry, or to undefined if the follower did not receive it. Rejects if this node's
-   * disk fails.
+   * Resolves to the snapshot's last entry, to undefined if the follower did not receive it, or to `superseded` if a
+   * later request for the same follower took its place. Rejects if this node's disk fails.
    */
-  async send(request: SnapshotRequest): Promise<LogPosition | undefined> {
+  async send(request: SnapshotRequest): Promise<LogPosition | 'superseded' | undefined> {
+    const earlier = this.#inProgress.get(request.to)
+    if (earlier !== undefined) cancelTransfer(earlier)
     const outgoing: OutgoingSnapshot = { request, position: undefined, transfer: undefined, cancelled: false }
-    this.#inProgress.add(outgoing)
+    this.#inProgress.set(request.to, outgoing)
+    const isLatest = (): boolean => this.#inProgress.get(request.to) === outgoing
     try {
-      const snapshot = await this.#deps.checkpointer.snapshot()
-      if (snapshot === undefined) return undefined
-      try {
-        return await this.#transfer(outgoing, snapshot)
-      } finally {
-        await snapshot.close()
-      }
+      const position = await this.#takeAndTransfer(outgoing)
+      return isLatest() ? position : 'superseded'
     } finally {
-      this.#inProgress.delete(outgoing)
+      if (isLatest()) this.#inProgress.delete(request.to)
     }
   }
 
   /** The last entry of the oldest snapshot being sent, or Infinity if there is none. */
   get heldIndex(): LogIndex {
     let held = Infinity
-    for (const { position } of this.#inProgress) held = Math.min(held, position?.index ?? Infinity)
+    for (const { position } of this.#inProgress.values()) held = Math.min(held, position?.index ?? Infinity)
     return held
   }
 
   /** Cancels all transfers, because this node is stopping or is no longer the leader. */
   cancel(): void {
-    for (const outgoing of this.#inProgress) {
-      outgoing.cancelled = true
-      outgoing.transfer?.cancel()
+    for (const outgoing of this.#inProgress.values()) cancelTransfer(outgoing)
+  }
+
+  async #takeAndTransfer(outgoing: OutgoingSnapshot): Promise<LogPosition | undefined> {
+    const snapshot = await this.#deps.checkpointer.snapshot()
+    if (snapshot === undefined) return undefined
+    try {
+      return await this.#transfer(outgoing, snapshot)
+    } finally {
+      await snapshot.close()
     }
   }
 
@@ -89,6 +97,11 @@ export class SnapshotSender {
       logger.warn({ peer: to, index: position.index, chunks, bytes }, `failed to send the snapshot to ${to}`)
     return delivered ? position : undefined
   }
+}
+
+function cancelTransfer(outgoing: OutgoingSnapshot): void {
+  outgoing.cancelled = true
+  outgoing.transfer?.cancel()
 }
 
 /** Supplies a snapshot's chunks to the transport, by chunk number. */

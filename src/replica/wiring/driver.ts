@@ -80,7 +80,7 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
     cancel: () => snapshotSender.cancel(),
     async send(request) {
       const position = await snapshotSender.send(request)
-      if (position === undefined) return undefined
+      if (position === undefined || position === 'superseded') return position
       trimmer.snapshotSent(request.to)
       clusterClock.isStampWanted = true
       return position
