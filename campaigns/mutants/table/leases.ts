@@ -40,7 +40,7 @@ export const LEASES: readonly Mutant[] = [
         replace: `if (isEarly) this.#early.delete(id)`,
       },
     ],
-    caughtBy: tests('campaigns/sim/leases.slow'),
+    caughtBy: tests('campaigns/sim/long-entries.slow'),
   },
   {
     name: 'long-entry-stops-lease-timers',

@@ -259,12 +259,4 @@ describe('clients that hold leases and take locks under all faults', () => {
     // A single seed may have no leader change.
     assert.ok(changesOfLeader > 0)
   })
-
-  it('keep their leases while the leader applies an entry for longer than their TTL', async () => {
-    for (const seed of SEEDS) {
-      const quiet = { ...SHORT, faults: [], rate: 2, troubleMs: 60_000, leaseHolders: 4, lockTakers: 0 }
-      const { breach } = await run(planOf(seed, quiet))
-      assert.equal(breach, undefined, `seed ${seed}: ${breach?.rule}: ${breach?.what}`)
-    }
-  })
 })

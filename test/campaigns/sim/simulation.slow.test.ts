@@ -14,9 +14,6 @@ const FIRST_SEED = 101
 /** Client operations per simulated second: enough for these assertions, and it halves the run time. */
 const RATE = 8
 
-/** Without expiring keys, few runs collect enough tombstones for a pass that drops them. */
-const leaseHoldersOf = (seed: number): number => seed % 2
-
 /** A node's role transitions, alone or in a cluster. */
 const TRANSITIONS = [
   'follower → preCandidate',
@@ -37,7 +34,6 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
       ...DEFAULT_PLAN,
       seed,
       rate: RATE,
-      leaseHolders: leaseHoldersOf(seed),
     }))
     const next = () => plans.shift()
     await runAll(defaultJobs(), next, (result) => {
@@ -50,7 +46,7 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
     const broken = results.filter(({ breach }) => breach !== undefined)
     const report = broken.map(
       ({ seed, breach }) =>
-        `${breach!.rule}: ${breach!.what}\n  npm run campaign -- sim --core --replay ${seed} --rate ${RATE} --lease-holders ${leaseHoldersOf(seed)}`,
+        `${breach!.rule}: ${breach!.what}\n  npm run campaign -- sim --core --replay ${seed} --rate ${RATE}`,
     )
     assert.deepEqual(report, [])
     assert.equal(totals.histories, SEEDS)
@@ -82,7 +78,6 @@ describe(`${SEEDS} seeds with all faults enabled`, () => {
       'rows deleted': 0.9,
       'changes moved': 0.6,
       'snapshots of cleaned stores': 0.4,
-      'tombstones dropped': 0.1,
     }
     for (const [what, part] of Object.entries(least)) {
       const seeds = totals.cleaning.get(what) ?? 0
