@@ -59,8 +59,8 @@ describe('a rolling restart', () => {
     it(`fails no call of any method while a ${role} stops`, async () => {
       await using cluster = await startCluster()
       // The nodes share one thread, and more calls would not finish in time on a loaded machine.
-      await using stopping = new ConstantCalls(cluster[role].clientAddress, 8)
-      await using surviving = new ConstantCalls(cluster.survivor.clientAddress, 3)
+      await using stopping = new ConstantCalls(cluster[role].clientAddress, { maxInFlight: 8 })
+      await using surviving = new ConstantCalls(cluster.survivor.clientAddress, { maxInFlight: 3 })
       await stopping.nextRound()
       await cluster[role].stop()
       await surviving.nextRound()
@@ -112,7 +112,9 @@ describe('a rolling restart', () => {
 describe("a leader's death", () => {
   it('fails no call of any method at another node', async () => {
     await using cluster = await startCluster()
-    await using surviving = new ConstantCalls(cluster.survivor.clientAddress)
+    // `hasleader` asks for an error after three election timeouts. Two split votes can take that long, and they are
+    // common among nodes that share a thread.
+    await using surviving = new ConstantCalls(cluster.survivor.clientAddress, { requiresLeader: false })
     await surviving.nextRound()
     await cluster.leader.kill()
     await call(cluster.survivor, 'LeaseGrant', { TTL: 600 })

@@ -35,18 +35,26 @@ const FAILURES: readonly number[] = [
 type Call = () => Promise<StreamStatus | undefined>
 type NamedCall = readonly [name: string, call: Call]
 
+interface Options {
+  /** The limit for each protocol. Default: a call of each method. */
+  readonly maxInFlight?: number
+  /** Whether gRPC calls have the `hasleader` header. Default: true. */
+  readonly requiresLeader?: boolean
+}
+
 /** Calls every method at one node again and again, through gRPC and the JSON gateway, until it refuses connections. */
 export class ConstantCalls implements AsyncDisposable {
   readonly failures = new Set<string>()
   readonly #address: string
+  readonly #requiresLeader: boolean
   readonly #channel: Channel
   readonly #agent = new Agent({ keepAlive: true })
   readonly #loops: Promise<void>[] = []
   readonly #counts = new Map<string, number>()
   #isDone = false
 
-  /** @param maxInFlight for each protocol. Default: a call of each method */
-  constructor(address: string, maxInFlight = Infinity) {
+  constructor(address: string, { maxInFlight = Infinity, requiresLeader = true }: Options = {}) {
+    this.#requiresLeader = requiresLeader
     this.#address = address
     this.#channel = new Channel(address, {})
     const grpc: NamedCall[] = []
@@ -91,7 +99,11 @@ export class ConstantCalls implements AsyncDisposable {
 
   #callGrpc({ path, requestSerialize }: Method): ReturnType<Call> {
     return new Promise((closed) => {
-      const stream = this.#channel.stream(path, { message() {}, closed }, [['hasleader', 'true']])
+      const stream = this.#channel.stream(
+        path,
+        { message() {}, closed },
+        this.#requiresLeader ? [['hasleader', 'true']] : [],
+      )
       stream.send(requestSerialize(requestFor(path)))
       stream.end()
     })
