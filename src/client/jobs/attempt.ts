@@ -30,6 +30,9 @@ const REPORT_TIMEOUT_MS = 2000
 
 const MIN_RENEWAL_INTERVAL_MS = 500
 
+/** The pause between tries to record a job in the background. An otherwise idle process exits during it. */
+const RECORD_PAUSE_MS = 250
+
 export interface AttemptDeps extends StoreDeps {
   readonly client: JobClient
   readonly runtime: Runtime
@@ -54,6 +57,7 @@ export class Attempt {
   /** A time before the grant of their lease. */
   #storedAt = 0
   #startedAt = 0
+  #endedAt: number | undefined
 
   /** @param locks the id's, and then the named one, if any */
   constructor(deps: AttemptDeps, id: string, rememberMs: number, locks: readonly Lock[]) {
@@ -193,6 +197,27 @@ export class Attempt {
     }
   }
 
+  /**
+   * Keeps trying after `record` has failed in an outage, until the client is closed or the record would have expired. A
+   * new leader restarts the TTLs of the locks, so they hold off the next caller unless they are revoked first.
+   */
+  recordLater(): void {
+    const { reporter, runtime } = this.#deps
+    const retry = async (): Promise<void> => {
+      while (runtime.clock.now() < this.#endedAt! + this.#job.rememberMs) {
+        await new Promise<void>((resolve) => runtime.clock.after(RECORD_PAUSE_MS, resolve))
+        try {
+          await this.record()
+          return reporter.log('info', { job: this.#id }, 'recorded a job after an outage')
+        } catch (err) {
+          if (!isOutage(err)) return reporter.log('warn', { job: this.#id, err }, 'gave up recording a job')
+        }
+      }
+    }
+    const retrying = retry()
+    for (const lock of this.#locks) lock.keepUntil(retrying)
+  }
+
   /** Renews a lease, or grants one if there is none. Like a lock's, it can then come from the cluster's reserve. */
   async #freshLease(leaseId: bigint | undefined, extraMs: number): Promise<bigint | undefined> {
     const { requests, timeoutMs } = this.#deps
@@ -248,7 +273,8 @@ export class Attempt {
   }
 
   #finalDetails(state: JobDetails['state']): JobDetails | undefined {
-    const durationMs = Math.round(this.#deps.runtime.clock.now() - this.#startedAt)
+    this.#endedAt ??= this.#deps.runtime.clock.now()
+    const durationMs = Math.round(this.#endedAt - this.#startedAt)
     return this.#stored && { ...detailsIn(this.#stored.value)!, token: this.#token, state, durationMs }
   }
 }

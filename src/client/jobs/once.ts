@@ -5,10 +5,11 @@ import { withDeadline } from '../deadline.ts'
 import { lostError, type RunningTasks, unfinishedError } from '../exclusive.ts'
 import { Lock } from '../locks.ts'
 import { checkQueueOptions, DEFAULT_TTL_MS, type LockOptions, type QueueDeps, reachFront } from '../queue.ts'
-import { retryOutages } from '../retry.ts'
+import { isOutage, retryOutages } from '../retry.ts'
 import { Attempt, type AttemptDeps } from './attempt.ts'
 import { checkJobId, isDone, type JobClient } from './keys.ts'
 import { NO_PROGRESS, openJob } from './opening.ts'
+import { TaskArgument } from './task-argument.ts'
 import type { Place } from '../join.ts'
 import { DEFAULT_REMEMBER_MS } from '../../wire/job-record.ts'
 import { JOB_LOCK_VALUE } from '../../wire/job-transactions.ts'
@@ -162,21 +163,28 @@ async function runClaimed<Result>(
       if (!(error instanceof BalsaError)) throw error
       const message = `${job} ran, but could not be recorded, so it may run again: ${error.message}`
       const failure = new JobNotRecordedError(message, { cause: error, result })
-      await attempt.reportFailure(failure)
+      if (isOutage(error)) attempt.recordLater()
+      else await attempt.reportFailure(failure)
       throw failure
     })
   let result: Awaited<Result>
+  let unnoticedLoss: BalsaError | undefined
+  const argument = new TaskArgument(lock)
   const renewals = attempt.keepDetails()
   try {
-    result = await task(lock)
-    if (!lock.hasFinished) throw unfinishedError(job, locks, result)
+    result = await task(argument.lock)
+    if (!lock.hasFinished) {
+      // A task can learn of a shutdown without its argument.
+      if (argument.wasUsed || locks[0]!.wasStopped) throw unfinishedError(job, locks, result)
+      unnoticedLoss = lock.signal.reason as BalsaError
+    }
   } catch (error) {
     await (lock.isMarkedFinished ? record(undefined) : attempt.reportFailure(error))
     throw error
   } finally {
     renewals.cancel()
   }
-  const loss = await record(result)
+  const loss = (await record(result)) ?? unnoticedLoss
   if (loss !== undefined)
     throw lostError(`${job} ran and is recorded, but its lock may have been lost`, loss, result)
   return result

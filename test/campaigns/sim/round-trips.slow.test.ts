@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { CalmCluster } from '../../../campaigns/sim/calm.ts'
 import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'
-import { KV_LIMITS, KV_TUNING } from '../../../src/kv/limits.ts'
+import { KV_LIMITS } from '../../../src/kv/limits.ts'
+import { startCluster } from '../../support/calm-cluster.ts'
 import { Outcome } from '../../support/manual-clock.ts'
 import { DOCUMENTED, SCENARIOS } from '../../support/round-trips.ts'
 import { UNTRACKED_PREFIX } from '../../../campaigns/sim/workload/operation.ts'
@@ -10,27 +10,6 @@ import { UNTRACKED_PREFIX } from '../../../campaigns/sim/workload/operation.ts'
 /** A trip takes five times as long as a round, so a call's duration gives both counts. */
 const ROUND_MS = 20
 const TRIP_MS = 100
-
-function startCluster(nodes: number, limits = KV_LIMITS): CalmCluster {
-  const times = {
-    latencyMs: 0.01,
-    syncMs: 0.01,
-    maxSyncMs: 0.02,
-    heartbeatMs: 100,
-    electionMs: 1000,
-    timeoutMs: 5000,
-  }
-  const history = { historyRevisions: 10_000, historyMs: 300_000, maxHistoryBytes: 2 ** 20 }
-  const calm = new CalmCluster(1, nodes, [], {
-    ...times,
-    limits,
-    history,
-    tuning: KV_TUNING,
-    priorities: new Map(),
-  })
-  calm.advance(5000)
-  return calm
-}
 
 describe('the library', () => {
   it('takes the trips and rounds that the manual lists', () =>
