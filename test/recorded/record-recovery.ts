@@ -54,7 +54,7 @@ function packBucket({ objects }: Installation): string {
   )
 }
 
-/** Changes keys, counters, leases, users, roles and issuers. Returns the last revision. */
+/** Changes keys, counters, jobs, leases, users, roles and issuers. Returns the last revision. */
 async function change({ client }: Node, round: string): Promise<number> {
   await client.changeRights({ action: 'addRole', role: round })
   await client.changeRights({ action: 'grantPermission', role: round, range: { prefix: round }, read: true })
@@ -65,7 +65,8 @@ async function change({ client }: Node, round: string): Promise<number> {
   await client.changeAccessControl({ action: 'setIssuer', issuer: round, url, audience: 'balsa', jwks })
   const claims = [{ name: 'sub', value: round, isPrefix: true }]
   await client.changeAccessControl({ action: 'bind', issuer: round, role: round, claims })
-  await client.increment('rounds')
+  await client.increment('rounds', 1, { max: 100 })
+  await client.runOnce(`jobs/${round}`, () => {}, { rememberMs: Infinity })
   await client.putMany([
     [`${round}/a`, '1'],
     [`${round}/gone`, '2'],

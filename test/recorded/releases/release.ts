@@ -103,6 +103,14 @@ export const COMMAND_LINES = [
   'issuer unbind k8s --claim sub=web --role web',
   'issuer rm k8s',
   'issuer rm k8s',
+  'incr seats --max 1',
+  'incr seats --max 1',
+  'changes k/ --from-revision 3',
+  'changes k/ --from-revision 3 --undo',
+  'job ls',
+  'job forget job',
+  'job forget job',
+  'role grant web read --all',
 ].map((line, i) => `${i + 1}: ${line}`)
 
 /** Fields whose presence depends on the node's uptime, its load, or how it was built. */
