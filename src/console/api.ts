@@ -11,12 +11,21 @@ import type { NodeAction, RaftResponse } from './raft/types.ts'
 export interface Api extends KeysApi, ClientsApi, LocksApi, JobsApi {
   session(request: object): Session
   login(request: { readonly user: string; readonly password: string }): { readonly token: string }
+  /** Revokes a token that `login` has issued. */
+  logout(request: { readonly token: string }): object
   cluster(request: ClusterRequest): ClusterResponse
   /** With an empty `to`, whichever node is ready first becomes the leader. */
   transferLeader(request: { readonly to: string }): { readonly leader: string; readonly term: number }
   raft(request: object): RaftResponse
-  /** If the serving node is about to stop, `moveTo` is the address of another node. */
-  controlNode(request: { readonly id: string; readonly action: NodeAction }): { readonly moveTo?: string }
+  /**
+   * If the serving node is about to stop, `moveTo` is the address of another node. A login does not follow the page
+   * there, so `issuedToken` is then revoked.
+   */
+  controlNode(request: {
+    readonly id: string
+    readonly action: NodeAction
+    readonly issuedToken?: string | undefined
+  }): { readonly moveTo?: string }
 }
 
 export type RequestOf<Name extends keyof Api> = Parameters<Api[Name]>[0]

@@ -14,6 +14,7 @@ import type { Api } from './api.ts'
 export const CLASSES: Readonly<Record<keyof Api, CallClass>> = Object.freeze({
   session: 'control',
   login: 'read',
+  logout: 'control',
   cluster: 'read',
   transferLeader: 'control',
   raft: 'read',

@@ -3,12 +3,14 @@ import { ANY_USER } from '../kv/access/permissions.ts'
 import { unauthenticated, nameOf } from '../kv/access/identity.ts'
 import { toError } from '../wire/error-detail.ts'
 import { timeOfDay } from '../clock.ts'
-import type { ConsoleDeps, Methods } from './method.ts'
+import { NO_CHANGE } from '../wire/access-control.ts'
+import { ConsoleStore } from './keys/store.ts'
+import type { ConsoleCaller, ConsoleDeps, Methods } from './method.ts'
 
 /** How long a login lasts. */
 const LOGIN_MS = 12 * 3600_000
 
-/** Returns the methods that need no authentication: checking whether a login is required, and logging in. */
+/** Returns the methods that check whether a login is required, log in and log out. */
 export function sessionMethods({
   config,
   description,
@@ -16,7 +18,8 @@ export function sessionMethods({
   callers,
   clock,
   signer,
-}: ConsoleDeps): Methods<'session' | 'login'> {
+  router,
+}: ConsoleDeps): Methods<'session' | 'login' | 'logout'> {
   return {
     session(_request, { user, isSecure }) {
       const { accessControl } = replica
@@ -46,5 +49,20 @@ export function sessionMethods({
       if (typeof token !== 'string') throw toError(token, { write: false })
       return { token }
     },
+
+    async logout({ token }, caller) {
+      await revokeToken(router, token, caller)
+      return {}
+    },
   }
+}
+
+export async function revokeToken(
+  router: ConsoleDeps['router'],
+  token: unknown,
+  caller: ConsoleCaller,
+): Promise<void> {
+  if (typeof token !== 'string') throw new InvalidArgumentError('the token must be a string')
+  const store = new ConsoleStore(router, 'linearizable')
+  await store.write(caller, { type: 'rights', ...NO_CHANGE, action: 'revokeToken', token })
 }

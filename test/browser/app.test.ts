@@ -4,6 +4,7 @@ import type { Browser } from 'playwright-core'
 import { BalsaClient } from '../../src/index.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { callConsole } from '../support/console.ts'
 import { type LiveNode, startLiveNode, allFeatures } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { Authority, writeFiles } from '../support/tls/authority.ts'
@@ -75,6 +76,43 @@ describe('the console layout', { skip: NO_BROWSER }, () => {
     await page.keyboard.press('Enter')
     await page.getByRole('button', { name: 'Log out root' }).click()
     await page.getByRole('heading', { name: 'Log in' }).waitFor()
+  })
+
+  it('revokes the tokens that its logins issued, but not a pasted one', async () => {
+    await using node = await startLiveNode()
+    const address = node.clientAddress
+    await using client = new BalsaClient({ endpoints: [address] })
+    await requireLogin(client)
+    const isValid = async (token: string) =>
+      (await callConsole(address, 'session', {}, token)).access === 'logged-in'
+    await using tab = await openConsole(browser, address, '', { expectedErrors: /net::ERR_|401/ })
+    const { page } = tab
+    const issued: string[] = []
+    page.on('response', async (response) => {
+      if (response.url().endsWith('/login')) issued.push(((await response.json()) as { token: string }).token)
+    })
+    const countValid = async () => (await Promise.all(issued.map(isValid))).filter(Boolean).length
+    await page.getByLabel('User').fill('root')
+    await page.getByLabel('Password').fill('a long secret')
+    await page.evaluate('document.forms[0].requestSubmit(), document.forms[0].requestSubmit()')
+    await until('one of two tokens to be left', async () => issued.length === 2 && (await countValid()) === 1)
+
+    await page.reload()
+    await page.route('**/logout', (route) => route.abort(), { times: 1 })
+    await page.getByRole('button', { name: 'Log out root' }).click()
+    await page.getByRole('heading', { name: 'Your token may still be valid' }).waitFor()
+    assert.equal(await page.evaluate('sessionStorage.length'), 0)
+    await assertAccessible(page)
+    await page.getByRole('button', { name: 'Try again' }).click()
+    await page.getByRole('button', { name: 'Use a token' }).click()
+    assert.equal(await countValid(), 0)
+
+    const { token } = await callConsole(address, 'login', { user: 'root', password: 'a long secret' })
+    await page.getByLabel('Token').fill(token)
+    await page.keyboard.press('Enter')
+    await page.getByRole('button', { name: 'Log out root' }).click()
+    await page.getByRole('heading', { name: 'Log in' }).waitFor()
+    assert.ok(await isValid(token))
   })
 
   it("logs in with an issuer's token", async () => {

@@ -103,7 +103,21 @@ describe('the Raft page', { skip: NO_BROWSER }, () => {
     await assert.rejects(crash('n3', ann), { code: 'PERMISSION_DENIED' })
     assert.equal((await callConsole(at('n2'), 'raft', {}, ann)).mayControl, false)
     await assert.rejects(crash('n9', root), { code: 'INVALID_ARGUMENT' })
-    await crash('n3', root)
+    await callConsole(at('n2'), 'logout', { token: ann }, ann)
+    await assert.rejects(crash('n3', ann), { code: 'UNAUTHENTICATED' })
+
+    // The page leaves its login behind when it moves to another node.
+    await using tab = await openConsole(browser, at('n3'), 'raft', { expectedErrors: /net::ERR_|401/ })
+    await tab.page.getByLabel('User').fill('root')
+    await tab.page.getByLabel('Password').fill('a long password')
+    await tab.page.keyboard.press('Enter')
+    await tab.page.getByRole('button', { name: 'Log out' }).waitFor()
+    const left = await tab.page.evaluate<string>("sessionStorage.getItem('balsa-token')")
+    await tab.page.getByRole('button', { name: 'Crash n3' }).click()
+    await until(
+      'the revocation',
+      async () => (await callConsole(at('n2'), 'session', {}, left)).access === 'logged-out',
+    )
     await until('n2 to be alone', async () => {
       const { nodes } = await callConsole(at('n2'), 'raft', {}, root)
       return nodes.every(({ id, contact }) => id === 'n2' || contact === 'down')

@@ -125,6 +125,18 @@ describe('the console, with access control on,', () => {
     assert.equal((await callConsole(node.clientAddress, 'raft', {}, token)).nodes.length, 1)
   })
 
+  it('revokes the token of a login that ends, and no other', async () => {
+    const address = node.clientAddress
+    const { token } = await callConsole(address, 'login', root)
+    const other = await callConsole(address, 'login', root)
+    await assert.rejects(callConsole(address, 'logout', { token }), { code: 'UNAUTHENTICATED' })
+    await assert.rejects(callConsole(address, 'logout', {} as never, token), { code: 'INVALID_ARGUMENT' })
+    await callConsole(address, 'logout', { token }, token)
+    await using client = new BalsaClient({ endpoints: [address], login: { token } })
+    await assert.rejects(client.get('a'), { code: 'UNAUTHENTICATED' })
+    assert.equal((await callConsole(address, 'session', {}, other.token)).access, 'logged-in')
+  })
+
   it('rejects invalid users, passwords and tokens', async () => {
     for (const wrong of [{ user: 'nobody' }, { user: '' }, { password: '' }])
       await assert.rejects(callConsole(node.clientAddress, 'login', { ...root, ...wrong }), {

@@ -1,8 +1,9 @@
 import './app.css'
 import { useErrorBoundary, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { setToken, useCall } from './calls.ts'
+import { forgetToken, issuedToken, useCall } from './calls.ts'
 import { ErrorNotice } from './components.tsx'
 import { Login } from './login.tsx'
+import { Logout } from './logout.tsx'
 import { type Page, PAGES } from './pages.ts'
 import { href, type PageProps, useRoute } from './route.ts'
 import { Shortcuts } from './shortcuts.tsx'
@@ -18,6 +19,7 @@ export function App() {
   const { name, params } = useRoute()
   const page = name === '' ? PAGES[0] : PAGES.find((each) => each.name === name)
   const hasAccess = session?.access === 'open' || session?.access === 'logged-in'
+  const [tokenToRevoke, setTokenToRevoke] = useState<string>()
   const main = useRef<HTMLElement>(null)
   useLayoutEffect(() => {
     document.title = [page?.title, session?.clusterName, 'Balsa'].filter(Boolean).join(' · ')
@@ -27,10 +29,18 @@ export function App() {
     if (hasAccess) main.current?.focus({ preventScroll: true })
   }, [page])
   const logOut = (): void => {
-    setToken(undefined)
-    // Clears the screen even if the node is down.
-    location.reload()
+    const token = issuedToken()
+    forgetToken()
+    // Both clear the screen even if the node is down.
+    if (token === undefined) location.reload()
+    else setTokenToRevoke(token)
   }
+  if (tokenToRevoke !== undefined)
+    return (
+      <main>
+        <Logout token={tokenToRevoke} />
+      </main>
+    )
   return (
     <>
       <header class="app-bar">

@@ -5,6 +5,7 @@ import type { ResponseOf, Api, Failure, RequestOf } from '../api.ts'
 const TIMEOUT_MS = 15_000
 
 const TOKEN_STORAGE_KEY = 'balsa-token'
+const SOURCE_STORAGE_KEY = 'balsa-token-source'
 
 /** A failed call. The code is DISCONNECTED if there was no response, in which case a write may have been applied. */
 export class CallError extends Error {
@@ -26,21 +27,50 @@ export class CallError extends Error {
 }
 
 /**
- * Logs this tab in or out. Unlike a cookie, the token is never sent to other ports on the host, and is discarded when
+ * Logs this tab in. Unlike a cookie, the token is never sent to other ports on the host, and is discarded when
  * the tab closes.
  */
-export function setToken(token: string | undefined): void {
-  if (token === undefined) sessionStorage.removeItem(TOKEN_STORAGE_KEY)
-  else sessionStorage.setItem(TOKEN_STORAGE_KEY, token)
+export function setToken(token: string, source: 'issued' | 'pasted'): void {
+  // A form that is submitted twice gets two tokens.
+  const replaced = issuedToken()
+  if (replaced !== undefined && replaced !== token) revokeToken(replaced).catch(() => {})
+  sessionStorage.setItem(TOKEN_STORAGE_KEY, token)
+  sessionStorage.setItem(SOURCE_STORAGE_KEY, source)
+}
+
+export function forgetToken(): void {
+  sessionStorage.removeItem(TOKEN_STORAGE_KEY)
+  sessionStorage.removeItem(SOURCE_STORAGE_KEY)
+}
+
+/** This tab's token, if its login issued it. A pasted one may be in use elsewhere, so it is never revoked. */
+export function issuedToken(): string | undefined {
+  if (sessionStorage.getItem(SOURCE_STORAGE_KEY) !== 'issued') return undefined
+  return sessionStorage.getItem(TOKEN_STORAGE_KEY) ?? undefined
+}
+
+/** Resolves once the token is invalid, which it may already be. */
+export async function revokeToken(token: string): Promise<void> {
+  await callWith(token, 'logout', { token }).catch((error: CallError) => {
+    if (error.code !== 'UNAUTHENTICATED') throw error
+  })
 }
 
 /** Calls a method on the node that served the page. Rejects with a CallError. */
-export async function call<Name extends keyof Api>(
+export function call<Name extends keyof Api>(
   name: Name,
   request: RequestOf<Name>,
   signal?: AbortSignal,
 ): Promise<ResponseOf<Name>> {
-  const token = sessionStorage.getItem(TOKEN_STORAGE_KEY)
+  return callWith(sessionStorage.getItem(TOKEN_STORAGE_KEY), name, request, signal)
+}
+
+async function callWith<Name extends keyof Api>(
+  token: string | null,
+  name: Name,
+  request: RequestOf<Name>,
+  signal?: AbortSignal,
+): Promise<ResponseOf<Name>> {
   const timeout = AbortSignal.timeout(TIMEOUT_MS)
   let failure: Failure | undefined
   try {
@@ -51,6 +81,8 @@ export async function call<Name extends keyof Api>(
         ...(token !== null && { Authorization: `Bearer ${token}` }),
       },
       body: JSON.stringify(request),
+      // Users often close the tab right after they log out.
+      keepalive: name === 'logout',
       signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout]),
     })
     if (response.ok) return (await response.json()) as ResponseOf<Name>

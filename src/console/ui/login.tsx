@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks'
 import type { Session } from '../api.ts'
-import { call, setToken } from './calls.ts'
+import { call, forgetToken, setToken } from './calls.ts'
 import { ErrorNotice } from './components.tsx'
 
 /** Prompts for a user name and password or a token, but only over a secure connection. */
@@ -23,17 +23,17 @@ export function Login({ session, onLogin }: { readonly session: Session; readonl
     if (usesToken) {
       const pasted = (form.get('token') as string).replace(/^\s*bearer /i, '').replaceAll(/\s/g, '')
       if (!/^[\w.+-]+$/.test(pasted)) throw new Error('This is not a token.')
-      setToken(pasted)
+      setToken(pasted, 'pasted')
       const { refusal } = await call('session', {})
       if (refusal === undefined) return onLogin()
-      setToken(undefined)
+      forgetToken()
       throw new Error(refusal)
     }
     const { token } = await call('login', {
       user: form.get('user') as string,
       password: form.get('password') as string,
     })
-    setToken(token)
+    setToken(token, 'issued')
     onLogin()
   }
   return (

@@ -2,7 +2,7 @@ import './raft.css'
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import type { NodeAction, RaftResponse, ShownNode } from '../../raft/types.ts'
-import { call, useCall } from '../calls.ts'
+import { call, forgetToken, issuedToken, useCall } from '../calls.ts'
 import { ErrorNotice } from '../components.tsx'
 import { Elections } from './elections.tsx'
 import { Logs } from './logs.tsx'
@@ -52,8 +52,10 @@ function Servers({ overview, onAction }: { overview: RaftResponse; onAction: () 
     onAction()
     setError(undefined)
     try {
-      const { moveTo } = await call('controlNode', { id, action })
-      if (moveTo !== undefined) location.host = moveTo
+      const { moveTo } = await call('controlNode', { id, action, issuedToken: issuedToken() })
+      if (moveTo === undefined) return
+      forgetToken()
+      location.host = moveTo
     } catch (failure) {
       setError(failure as Error)
     }
