@@ -52,7 +52,7 @@ async function measureBalsa(program: string, checks: Checks): Promise<void> {
   await using server = await KubeApiServer.start(program, cluster.endpoints)
   await underLoad('rolling restart of the previous release', server, () => roll(cluster, ROUNDS))
   installed = CLI
-  // Only measured: every node that stops here runs the previous release, which does not finish its calls.
+  // Only measured: every node that stops here runs the previous release.
   await underLoad('rolling upgrade', server, () => roll(cluster, 1))
   const [failure] = await underLoad('rolling restart', server, () => roll(cluster, ROUNDS))
   checks.report('a rolling restart fails no request', failure)

@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict'
-import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Command } from 'commander'
 import { ROOT } from '../../scripts/checks/needs.mjs'
@@ -7,7 +6,7 @@ import { isInstalled, run } from '../../test/support/programs.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { PREVIOUS } from '../release/previous.ts'
 import { installBuf, installCompilers } from './install.ts'
-import { checkStubs, filesIn, javaFilesOf } from './stubs.ts'
+import { checkStubs, javaFilesOf } from './stubs.ts'
 
 const PROTOS = join(ROOT, 'protos')
 const TOOLCHAINS = { python3: '--version', go: 'version', mvn: '--version', javac: '--version' }
@@ -60,8 +59,5 @@ async function releasedProtos(): Promise<string> {
     cwd: ROOT,
   })
   await run('tar', ['-xf', 'protos.tar'], { cwd: dir })
-  // In 0.3.0, etcd's files use an option without importing it.
-  for (const path of filesIn(dir, '.proto').map((file) => join(dir, file)))
-    writeFileSync(path, readFileSync(path, 'utf8').replaceAll(/option \(google\.api\.http\).*/g, ''))
   return dir
 }

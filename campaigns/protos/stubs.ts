@@ -8,7 +8,7 @@ import { type Compilers, PINS } from './install.ts'
 const BUILT_IN = ['python', 'java']
 
 /** Returns sorted paths, relative to `dir`. */
-export function filesIn(dir: string, extension = ''): string[] {
+function filesIn(dir: string, extension = ''): string[] {
   const files = readdirSync(dir, { recursive: true, encoding: 'utf8' })
   return files.filter((file) => file.endsWith(extension)).sort()
 }

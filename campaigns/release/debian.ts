@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { programFiles } from '../../scripts/release/contents.mjs'
 import { COMMANDS } from '../../src/cli/program.ts'
 import { DEBIAN_PACKAGE, installPackage, RELEASE, run, version, work } from './machine.ts'
-import { buildPrevious, PREVIOUS } from './previous.ts'
+import { buildPrevious, type Release } from './previous.ts'
 
 /** The version of the unrelated package named balsa in Debian 12. */
 const MAIL_CLIENT = '2.6.4-2'
@@ -52,14 +52,14 @@ export async function checkIntegration(): Promise<void> {
 }
 
 /**
- * The previous release's program and unit in this release's layout, which is much quicker than building that release.
+ * An earlier release's program and unit in this release's layout, which is much quicker than building that release.
  *
  * @param built a build of it. Default: it is built from Git.
  */
-export async function previousPackage(built: string | undefined): Promise<string> {
-  const contents = join(work, 'previous-package')
+export async function previousPackage(release: Release, built?: string): Promise<string> {
+  const contents = join(work, `package-${release.commit}`)
   if (existsSync(`${contents}.deb`)) return `${contents}.deb`
-  const tree = built ?? (await buildPrevious(work))
+  const tree = built ?? (await buildPrevious(work, release))
   const program = join(contents, 'usr/lib/balsa')
   await run(['dpkg-deb', '--extract', DEBIAN_PACKAGE, contents])
   rmSync(join(contents, 'etc'), { recursive: true })
@@ -71,7 +71,7 @@ export async function previousPackage(built: string | undefined): Promise<string
     unit.replace(/(?<=^ExecStart=).*(?= serve)/m, '/usr/bin/balsa'),
   )
   writeFileSync(join(contents, 'usr/bin/balsa'), PREVIOUS_COMMAND)
-  return buildPackage(contents, PREVIOUS.version)
+  return buildPackage(contents, release.debianVersion)
 }
 
 /** Builds a package with no maintainer scripts. */

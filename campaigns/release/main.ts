@@ -27,7 +27,7 @@ import {
 import { bootObstacle } from './boot.ts'
 import { checkIntegration, lint, previousPackage } from './debian.ts'
 import { replacePackage, runExecutable, runPackage, verifyUnit } from './systemd.ts'
-import { PREVIOUS } from './previous.ts'
+import { PREVIOUS, RELEASE_0_3 } from './previous.ts'
 import { upgrade } from './upgrade.ts'
 
 /** Later versions need a newer Node.js than 20. */
@@ -122,7 +122,7 @@ const STEPS: readonly Step[] = [
   {
     name: 'deb-replace',
     title: 'an upgrade and a downgrade under systemd',
-    run: async () => replacePackage(flags.usr, await previousPackage(flags.old)),
+    run: async () => replacePackage(flags.usr, await previousPackage(RELEASE_0_3)),
     obstacle: bootObstacle,
   },
   { name: 'image', title: 'the image', run: useImage, obstacle: imageObstacle },
@@ -130,7 +130,7 @@ const STEPS: readonly Step[] = [
   {
     name: 'upgrade',
     title: 'an upgrade and a rollback of the Debian package, under writes',
-    run: async () => upgrade(await previousPackage(flags.old)),
+    run: async () => upgrade(await previousPackage(PREVIOUS, flags.old)),
   },
   {
     name: 'arm64-node',

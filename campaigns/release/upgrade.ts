@@ -43,9 +43,8 @@ export async function upgrade(oldPackage: string): Promise<void> {
   }
   const operate = async (): Promise<void> => {
     await until('tokens from the previous release', async () => (await client.get('rounds')) !== undefined)
-    // The previous release needs its files, so each node stops first, as the changelog says.
     await cluster.roll(DEBIAN_PACKAGE, '--max-feature-level', `${PREVIOUS.level}`)
-    // This one does not: every machine gets another package while its node runs.
+    // A node does not need its files: every machine gets another package while its node runs.
     for (const root of roots) await installPackage(oldPackage, root)
     for (const [i, endpoint] of endpoints.entries()) {
       assert.ok((await fetch(`http://${endpoint}/console`)).ok)
