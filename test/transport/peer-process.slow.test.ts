@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { spawn, type ChildProcessByStdio } from 'node:child_process'
 import { once } from 'node:events'
+import { type AddressInfo, createServer } from 'node:net'
 import { createInterface } from 'node:readline'
 import type { Readable, Writable } from 'node:stream'
 import { afterEach, beforeEach, describe, it } from 'node:test'
@@ -87,10 +88,14 @@ describe('the gRPC transport between processes', () => {
     assert.equal(n1.heard.events.at(-1), 'connected n2')
   })
 
-  it('leaves nothing open that would keep a closed process alive', async () => {
+  it('leaves nothing open that would keep a closed process alive', async (t) => {
+    const silent = createServer((socket) => socket.on('error', () => {}).resume())
+    await once(silent.listen(0, '127.0.0.1'), 'listening')
+    t.after(() => void silent.close())
+    const n9 = `127.0.0.1:${(silent.address() as AddressInfo).port}`
     const n1 = await lab.start('n1')
     // n2 is connected to n1, is waiting to redial n3, and has had no response from n9 yet.
-    const n2 = await spawnPeer('n2', 'n1', lab.front('n1').address, 'n3', '127.0.0.1:1', 'n9', '192.0.2.1:1')
+    const n2 = await spawnPeer('n2', 'n1', lab.front('n1').address, 'n3', '127.0.0.1:1', 'n9', n9)
     await lab.until(
       'they are connected',
       () => n1.heard.isConnected('n2') && n2.lines.includes('connected n1'),
