@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
+import { text } from 'node:stream/consumers'
 import { describe, it } from 'node:test'
 import { RUN_TYPESCRIPT } from '../scripts/lib/typescript.mjs'
 import { temporaryDirectory } from './support/temporary-directory.ts'
@@ -202,7 +203,7 @@ describe('explore: keys', () => {
     input.write('  \x7fq')
     await runPager(5, draw, input, output)
     assert.deepEqual(modes, [true, false])
-    const written = String(output.read())
+    const written = await text(output.end())
     assert.deepEqual(
       Array.from(written.matchAll(/step (\d) 80x24/g), ([, at]) => at),
       ['0', '1', '2', '1'],
