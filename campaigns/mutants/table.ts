@@ -1,3 +1,4 @@
+import { ADDRESSES } from './table/addresses.ts'
 import { COUNTERS } from './table/counters.ts'
 import { DURABILITY } from './table/durability.ts'
 import { ELECTIONS } from './table/elections.ts'
@@ -47,6 +48,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...COUNTERS,
   ...LEASES,
   ...JOBS,
+  ...ADDRESSES,
   ...PERMISSIONS,
   ...TOKENS,
   ...SERVING,

@@ -36,7 +36,7 @@ import type { Network } from './engine/network.ts'
 import { Process } from './engine/process.ts'
 import type { Change } from './engine/rows.ts'
 import type { Invariants } from './invariants.ts'
-import { joinerConnector } from './self-repair/connector.ts'
+import { joinerConnector, joinerIdentifier } from './self-repair/connector.ts'
 import { clockRateOf, type Settings } from './settings.ts'
 import type { Shadow } from './shadow.ts'
 import type { StoredStates } from './stored.ts'
@@ -479,7 +479,11 @@ export class SimulatedNode {
     const { invariants, plan } = this.#world
     const bootstrap = plan.selfRepair?.keepsBootstrap === true || !invariants?.leaders.size
     const connector = joinerConnector(this.#world, process)
-    return new Joiner({ ...this.#config, bootstrap }, { connector, clock: process.clock, logger: SILENT })
+    const identify = joinerIdentifier(this.#world, process)
+    return new Joiner(
+      { ...this.#config, bootstrap },
+      { connector, identify, clock: process.clock, logger: SILENT },
+    )
   }
 
   #assemble(process: Process, loaded: LoadedReplica): AssembledNode {

@@ -128,6 +128,7 @@ class Run {
     if (!bursts.isDone && !this.#within(RECOVERY_MS, () => bursts.isDone))
       world.broken('liveness', 'a read of a burst never got a response')
     this.#expectCounters()
+    this.#expectTunnel()
     this.#expectNoLease()
     this.#expectExpiryDespiteElections()
     this.#expectIdleSessionsClosed()
@@ -243,6 +244,13 @@ class Run {
     if (this.#within(RECOVERY_MS + HOLD_MS, () => counters.unserved.size === 0)) return
     const [[kind, reason] = []] = counters.unserved
     this.#world.broken('liveness', `no ${kind} succeeded after the faults ended: ${reason}`)
+  }
+
+  /** A client keeps working through its tunnel, although strangers respond at all other addresses. */
+  #expectTunnel(): void {
+    const tunnel = this.#world.swarm?.tunnel
+    if (tunnel !== undefined && !this.#within(RECOVERY_MS + HOLD_MS, () => tunnel.problem === undefined))
+      this.#world.broken('liveness', `no put through a tunnel succeeded after the faults: ${tunnel.problem}`)
   }
 
   /** Every client can write. */

@@ -45,6 +45,8 @@ export interface Failure {
 export interface Session {
   readonly node: string
   readonly clusterName: string
+  /** In hexadecimal. Empty until the cluster has one. */
+  readonly clusterIdentity: string
   readonly version: string
   /** `open` if access control is off. `insecure` if a login is required but the password would be sent unencrypted. */
   readonly access: 'open' | 'logged-in' | 'logged-out' | 'insecure'

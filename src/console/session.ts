@@ -23,7 +23,9 @@ export function sessionMethods({
   return {
     session(_request, { user, isSecure }) {
       const { accessControl } = replica
-      const node = { node: config.id, clusterName: description.clusterName, version: description.version }
+      const { clusterName, version } = description
+      const clusterIdentity = Buffer.from(replica.cluster.identity ?? []).toString('hex')
+      const node = { node: config.id, clusterName, clusterIdentity, version }
       if (!accessControl.enabled) return { ...node, access: 'open' }
       const refusal = accessControl.refusalOf(user, ANY_USER)
       if (refusal === undefined) return { ...node, access: 'logged-in', user: nameOf(user) }

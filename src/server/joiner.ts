@@ -2,6 +2,7 @@ import type { Logger } from 'pino'
 import type { KnownMembers } from '../wire/hello.ts'
 import { type Member, requestMembers } from '../client/members.ts'
 import type { Connector } from '../client/runtime.ts'
+import { UnreachedError } from '../client/unary-call.ts'
 import { type Clock, sleep } from '../clock.ts'
 import { localAddressOf, withPort } from '../config/address.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
@@ -14,9 +15,12 @@ import {
   UnauthenticatedError,
   UnavailableError,
 } from '../errors.ts'
+import { Lineage } from '../kv/history/lineage.ts'
 import type { Standing } from '../replica/replica.ts'
 import { type ClusterToJoin, clusterToJoin, type DirectoryIdentity } from '../storage/identity.ts'
 import { memberChange, type MemberChangeRequest, type MembersResponse } from '../wire/members.ts'
+import { isSameCluster } from '../wire/kinship.ts'
+import type { ClusterRef } from '../wire/types.ts'
 import {
   discoveryAction,
   type EmptyDirectory,
@@ -54,6 +58,8 @@ const LIST = Object.freeze({ changes: [], force: false })
 export interface JoinerDeps {
   /** Sends requests as a user with the root role, if access control is on. */
   readonly connector: Pick<Connector, 'askMembers' | 'status'>
+  /** Requests a node's hello without credentials. */
+  readonly identify: (endpoint: string, timeoutMs: number) => Promise<ClusterRef | Error>
   readonly clock: Clock
   readonly logger: Pick<Logger, 'info' | 'warn'>
 }
@@ -85,6 +91,8 @@ export class Joiner {
   readonly #deps: JoinerDeps
   /** The configured client addresses, and those that the cluster has reported. */
   #endpoints: readonly string[]
+  /** The reported addresses, each with the cluster that has reported it. */
+  readonly #learned = new Map<string, ClusterRef>()
   #hasSeenCluster = false
   /** What has been logged since the last success, so that a long wait does not fill the log. */
   readonly #logged = new Set<string>()
@@ -278,7 +286,7 @@ export class Joiner {
   async #lookUp(): Promise<MembersResponse | Error> {
     const timeoutMs = Math.max(2000, LOOKUP_TIMEOUTS * this.#config.electionMs)
     const requests = this.#endpoints.map(async (endpoint) => {
-      return { endpoint, response: await this.#deps.connector.askMembers(endpoint, LIST, timeoutMs) }
+      return { endpoint, response: await this.#askMembers(endpoint, LIST, timeoutMs) }
     })
     try {
       const { endpoint, response } = await Promise.any(requests)
@@ -293,7 +301,8 @@ export class Joiner {
   /** Describes why a cluster may exist although it has no leader. Undefined if every node is empty or silent. */
   async #findTraces(): Promise<string | undefined> {
     const timeoutMs = Math.max(2000, LOOKUP_TIMEOUTS * this.#config.electionMs)
-    const traces = this.#endpoints.map((endpoint) =>
+    const configured = this.#endpoints.filter((endpoint) => !this.#learned.has(endpoint))
+    const traces = configured.map((endpoint) =>
       this.#deps.connector.status(endpoint, timeoutMs).then(
         ({ id, term }) => (term > 0 ? `${id} has data` : undefined),
         (error: Error) => (error instanceof UnavailableError ? undefined : error.message),
@@ -306,15 +315,34 @@ export class Joiner {
     const timeoutMs = Math.max(5000, CHANGE_TIMEOUTS * this.#config.electionMs)
     const request = { changes, force: false }
     try {
-      return this.#learn(await requestMembers(this.#deps.connector, this.#endpoints, request, timeoutMs))
+      return this.#learn(
+        await requestMembers({ askMembers: this.#askMembers }, this.#endpoints, request, timeoutMs),
+      )
     } catch (error) {
       throw withRemedy(error as Error, this.#config.id)
     }
   }
 
+  /** On this machine, an address that a member advertises may lead to another cluster. */
+  readonly #askMembers: Connector['askMembers'] = async (endpoint, request, timeoutMs) => {
+    const expected = this.#learned.get(endpoint)
+    if (expected !== undefined) {
+      const found = await this.#deps.identify(endpoint, timeoutMs)
+      if (found instanceof Error) throw new UnreachedError(found.message, { cause: found })
+      if (!isSameCluster(found, expected))
+        throw new UnreachedError(`${endpoint} is not known to belong to the cluster that advertises it`)
+    }
+    return this.#deps.connector.askMembers(endpoint, request, timeoutMs)
+  }
+
   #learn(response: MembersResponse): MembersResponse {
     const others = response.members.filter(({ id }) => id !== this.#config.id)
     const known = others.map(({ clientAddress }) => clientAddress).filter((address) => address !== '')
+    const { clusterId, lineage } = response
+    const cluster = { clusterId, identity: lineage && Lineage.decode(lineage).identity }
+    for (const address of known)
+      if (this.#learned.has(address) || !this.#endpoints.includes(address))
+        this.#learned.set(address, cluster)
     this.#endpoints = [...new Set([...this.#endpoints, ...known])]
     this.#hasSeenCluster = true
     return response

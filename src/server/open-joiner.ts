@@ -1,10 +1,11 @@
 import type { Logger } from 'pino'
 import { type ImmediateLogin, loginHeaders } from '../client/credentials.ts'
+import { helloOf } from '../client/dispatch/node-stream.ts'
 import { grpcConnector } from '../client/runtime.ts'
 import { systemClock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { loadJoinCredentials } from './certificates.ts'
-import { Joiner } from './joiner.ts'
+import { Joiner, type JoinerDeps } from './joiner.ts'
 
 /**
  * Creates the joiner of a node with `--join`, with a real clock and network.
@@ -19,7 +20,10 @@ export async function openJoiner(
   const headers = loginHeaders(login)
   const credentials = await loadJoinCredentials(config, { clock: systemClock(), logger })
   const connector = grpcConnector(credentials, headers)
-  const joiner = new Joiner(config, { connector, clock: systemClock({ keepAlive: true }), logger })
+  const anonymous = grpcConnector(credentials)
+  const clock = systemClock({ keepAlive: true })
+  const identify: JoinerDeps['identify'] = (...args) => helloOf(anonymous, clock, ...args)
+  const joiner = new Joiner(config, { connector, identify, clock, logger })
   return {
     joiner,
     close() {

@@ -30,6 +30,11 @@ export function mayBeSame(one: ClusterRef, other: ClusterRef): boolean {
   return !one.identity?.length || !other.identity?.length || isSame(one.identity, other.identity)
 }
 
+/** True if two nodes show the same id, and either the same identity or none. */
+export function isSameCluster(one: ClusterRef, other: ClusterRef): boolean {
+  return mayBeSame(one, other) && !one.identity?.length === !other.identity?.length
+}
+
 /**
  * The strength of the evidence that one cluster succeeds another: 2 by identity, 1 by id if an identity is unknown, 0
  * for none.

@@ -3,6 +3,7 @@ import { after, before, describe, it } from 'node:test'
 import type { Browser, Page } from 'playwright-core'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
 import { TestCluster } from '../support/cluster.ts'
+import { allFeatures, startLiveNode } from '../support/live-cluster.ts'
 
 function shows(page: Page, id: string, text: string | RegExp): Promise<void> {
   return page
@@ -59,5 +60,13 @@ describe('the Cluster page', { skip: NO_BROWSER }, () => {
     await assertAccessible(page)
     await page.getByRole('link', { name: 'n2' }).click()
     await shows(page, 'n1', 'unreachable')
+
+    // Behind a tunnel, the same link may lead to another cluster.
+    await using stranger = await startLiveNode()
+    await allFeatures([stranger])
+    await page.goto(Object.assign(new URL(page.url()), { host: stranger.clientAddress }).href)
+    await page.getByRole('heading', { name: 'This is a different cluster' }).waitFor()
+    await page.getByRole('link', { name: 'Open this cluster instead' }).click()
+    await page.getByRole('region', { name: 'Node n1' }).waitFor()
   })
 })

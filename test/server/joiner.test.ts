@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { UnreachedError } from '../../src/client/unary-call.ts'
 import { resolveConfig } from '../../src/config/config.ts'
 import {
   InvalidArgumentError,
@@ -32,9 +33,11 @@ class Fixture {
   /** Handles a request to change the members. */
   change: (action: string, endpoint: string) => void = () => {}
 
-  constructor() {
+  /** The identity in the hello of a node at a learned address. */
+  identity: Uint8Array | undefined
+
+  constructor(join = 'n2:7001,n3:7001') {
     const peers = IDS.map((id) => `${id}=${id}:8001`).join(',')
-    const join = 'n2:7001,n3:7001'
     const { config } = resolveConfig({ flags: { id: 'n1', peers, join, selfRepair: 'on' } })
     const log = (fields: { reason?: string } | string, message?: string): void =>
       void this.logged.push(typeof fields === 'string' ? fields : `${message}: ${fields.reason}`)
@@ -45,7 +48,13 @@ class Fixture {
       },
       status: () => Promise.reject(new UnavailableError('down')),
     }
-    this.joiner = new Joiner(config, { connector, clock: this.clock, logger: { info: log, warn: log } })
+    const identify = async () => ({ clusterId: FOUNDER.clusterId, identity: this.identity })
+    this.joiner = new Joiner(config, {
+      connector,
+      identify,
+      clock: this.clock,
+      logger: { info: log, warn: log },
+    })
   }
 
   /** Runs an empty node, by default on a directory that was made to join. */
@@ -72,6 +81,25 @@ class Fixture {
 }
 
 describe('Joiner', () => {
+  for (const [identity, expected] of [
+    ['ours', ['tunnel:1', 'n2:7001', 'n3:7001']],
+    ['theirs', ['tunnel:1']],
+  ] as const)
+    it(`uses an advertised address only if its node has the cluster's identity (${identity})`, async () => {
+      const fixture = new Fixture('tunnel:1')
+      fixture.history = { lineage: new Lineage([], Buffer.from('ours')).encoded }
+      fixture.identity = Buffer.from(identity)
+      const asked = new Set<string>()
+      fixture.change = (_action, endpoint) => {
+        asked.add(endpoint)
+        throw new UnreachedError('down')
+      }
+      fixture.join()
+      await fixture.clock.advance(5000)
+      fixture.joiner.stop()
+      assert.deepEqual([...asked], expected)
+    })
+
   it('tells a node about all members before it asks to join, because it must reach the leader', async () => {
     const fixture = new Fixture()
     fixture.join()
@@ -162,7 +190,12 @@ describe('Joiner', () => {
     const refuse = (): Promise<never> =>
       Promise.reject(new ResourceExhaustedError('slow down', { reason: 'RATE_LIMITED' }))
     const [clock, logger] = [new ManualClock(), { info() {}, warn() {} }]
-    const joiner = new Joiner(config, { connector: { askMembers: refuse, status: refuse }, clock, logger })
+    const joiner = new Joiner(config, {
+      connector: { askMembers: refuse, status: refuse },
+      identify: refuse,
+      clock,
+      logger,
+    })
     const own = { identity: FOUNDER, lineage: Lineage.NONE, configurationIndex: 0, isEmpty: false }
     const state = { ...own, isStopping: false, hasLeader: false, role: undefined }
     const node = { clientAddress: 'n4:7001', peerAddress: 'n4:8001', featureLevel: 1, learnMembers() {} }
@@ -180,7 +213,12 @@ describe('Joiner', () => {
       return Promise.reject(new UnavailableError('down'))
     }
     const [clock, logger] = [new ManualClock(), { info() {}, warn() {} }]
-    const joiner = new Joiner(config, { connector: { askMembers: fail, status: fail }, clock, logger })
+    const joiner = new Joiner(config, {
+      connector: { askMembers: fail, status: fail },
+      identify: fail,
+      clock,
+      logger,
+    })
     const own = { identity: FOUNDER, lineage: Lineage.NONE, configurationIndex: 0, isEmpty: false }
     const state = { ...own, isStopping: false, hasLeader: false, role: undefined }
     const node = { clientAddress: '[::]:7004', peerAddress: '[::]:8004', featureLevel: 1, learnMembers() {} }

@@ -1,9 +1,11 @@
+import { helloOf } from '../../../src/client/dispatch/node-stream.ts'
+import type { Connector } from '../../../src/client/runtime.ts'
 import { UnreachedError } from '../../../src/client/unary-call.ts'
 import { UnavailableError } from '../../../src/errors.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import type { JoinerDeps } from '../../../src/server/joiner.ts'
 import type { StatusResponse } from '../../../src/wire/cluster.ts'
-import { membersMethod } from '../../../src/wire/services.ts'
+import { exchangeMethod, membersMethod } from '../../../src/wire/services.ts'
 import { clientAddress } from '../engine/addresses.ts'
 import { CLIENT_STALL_TIMEOUT_MS, type Network } from '../engine/network.ts'
 import type { Process } from '../engine/process.ts'
@@ -56,4 +58,11 @@ export function joinerConnector(world: ConnectorHost, process: Process): JoinerD
       return { id, term: shadow.term } as StatusResponse
     },
   }
+}
+
+/** Lets a node's joiner request hellos over the simulated network. */
+export function joinerIdentifier({ network }: ConnectorHost, process: Process): JoinerDeps['identify'] {
+  const dial = network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
+  const connect: Connector['connect'] = (endpoint, listener) => dial(endpoint, exchangeMethod.path, listener)
+  return (...args) => helloOf({ connect }, process.clock, ...args)
 }

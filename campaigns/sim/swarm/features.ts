@@ -22,6 +22,7 @@ export const FEATURES = Object.freeze([
   'jobs',
   'slow-nodes',
   'sessionless-writes',
+  'tunnel',
 ] as const)
 
 export type Feature = (typeof FEATURES)[number]

@@ -16,6 +16,7 @@ import { SimulatedQuotas } from './quotas.ts'
 import { SwarmSites } from './sites.ts'
 import { SequenceReuse } from './sequence-reuse.ts'
 import { SessionlessWrites } from './sessionless-writes.ts'
+import { TunnelUser } from './tunnel.ts'
 
 /** The actors and checks that a run's features add to a cluster. */
 export class Swarm {
@@ -30,6 +31,7 @@ export class Swarm {
   readonly counters: SimulatedCounters | undefined
   readonly jobs: JobBoard | undefined
   readonly sessionless: SessionlessWrites | undefined
+  readonly tunnel: TunnelUser | undefined
   readonly #expiryBound: ExpiryBound | undefined
   readonly #sequenceReuse: SequenceReuse
 
@@ -52,6 +54,7 @@ export class Swarm {
     this.bulkWriter = hasAny('large-deletes', 'low-memory') ? new BulkWriter(world) : undefined
     this.counters = hasAny('counters') ? new SimulatedCounters(world) : undefined
     this.sessionless = hasAny('sessionless-writes') ? new SessionlessWrites(world) : undefined
+    this.tunnel = hasAny('tunnel') ? new TunnelUser(world) : undefined
     this.#expiryBound = hasAny('leases') ? new ExpiryBound(world) : undefined
     this.#sequenceReuse = new SequenceReuse(world)
   }
@@ -61,6 +64,7 @@ export class Swarm {
       actor?.start()
     this.#expiryBound?.start()
     this.tokens?.start()
+    this.tunnel?.start()
     if (this.counters !== undefined) this.#sequenceReuse.start()
   }
 

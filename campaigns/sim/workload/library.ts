@@ -29,6 +29,10 @@ export function createClient(
   let headers: Readonly<Record<string, string>> = {}
   const dial: Dial = (...args) =>
     network.dialer(process, CLIENT_STALL_TIMEOUT_MS, Object.entries(headers))(...args)
+  const dialAnonymously = network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
+  const status = async (endpoint: string): Promise<never> => {
+    throw new UnavailableError(`${endpoint} is simulated and does not report status`)
+  }
   return new BalsaClient(
     { endpoints: known.map(clientAddress), timeoutMs: plan.timeoutMs, ...options },
     {
@@ -42,9 +46,7 @@ export function createClient(
           }
           return dial(endpoint, watchMethod.path, { ...listener, message })
         },
-        status: async (endpoint) => {
-          throw new UnavailableError(`${endpoint} is simulated and does not report status`)
-        },
+        status,
         askMembers: async (endpoint) => {
           throw new UnavailableError(`${endpoint} is simulated and does not list members`)
         },
@@ -54,6 +56,10 @@ export function createClient(
         transferLeadership: async (endpoint) => {
           throw new UnavailableError(`${endpoint} is simulated: use a fault to transfer leadership`)
         },
+      },
+      anonymous: {
+        connect: (endpoint, listener) => dialAnonymously(endpoint, exchangeMethod.path, listener),
+        status,
       },
       useHeaders: (current) => void (headers = current),
       clock: process.clock,

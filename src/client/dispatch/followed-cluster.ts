@@ -5,7 +5,7 @@ import { NO_BYTES } from '../../wire/protobuf.ts'
 import type { ClusterIds } from '../../wire/types.ts'
 import type { ServerHello } from '../../wire/frames.ts'
 import type { Connector } from '../runtime.ts'
-import { NodeStream } from './node-stream.ts'
+import { type NodeStream, requestHello } from './node-stream.ts'
 
 /**
  * Calls fail once only other clusters have responded for this many milliseconds. Until then, the right nodes may just
@@ -35,6 +35,10 @@ export class FollowedCluster {
   readonly #foreign = new Map<string, number>()
   /** Since when only other clusters have responded. */
   #onlyForeignSince = 0
+  /** Until the client follows a cluster: that of the latest node to respond, which has named the learned addresses. */
+  #introducer: ClusterIds | undefined
+  /** The learned addresses that were accepted while the cluster had no identity. */
+  readonly #unidentified = new Set<string>()
 
   /** @param configured the addresses that the client was configured with */
   constructor(configured: readonly string[], clock: Clock) {
@@ -49,6 +53,16 @@ export class FollowedCluster {
 
   get ids(): ClusterIds {
     return this.#ids
+  }
+
+  /** The cluster that the learned addresses must belong to. Undefined until a node has responded. */
+  get expected(): ClusterIds | undefined {
+    return this.id.length > 0 ? this.#ids : this.#introducer
+  }
+
+  /** True for an address that a node has named, and the user has not. */
+  isLearned(endpoint: string): boolean {
+    return !this.#configured.includes(endpoint)
   }
 
   /** Calls `listener` whenever the client switches to a restored cluster. */
@@ -77,7 +91,12 @@ export class FollowedCluster {
    * stream is unusable. A WrongClusterError means that other nodes are not worth trying either.
    */
   verify(endpoint: string, cluster: ClusterIds): UnavailableError | WrongClusterError | undefined {
-    if (this.id.length === 0) return undefined
+    if (this.isLearned(endpoint) && !this.#acceptLearned(endpoint, cluster))
+      return new UnavailableError(`${endpoint} is not known to belong to the cluster that advertises it`)
+    if (this.id.length === 0) {
+      this.#introducer = cluster
+      return undefined
+    }
     switch (kinshipOf(cluster, this.#ids)) {
       case 'same':
         this.#foreign.clear()
@@ -93,6 +112,17 @@ export class FollowedCluster {
       case 'unrelated':
         return this.#recordForeign(endpoint)
     }
+  }
+
+  /**
+   * Clusters often have the same name, so a learned address must show the identity of the node that named it. Not even
+   * a successor counts: behind a tunnel, it may be a local copy of a cluster that is still running.
+   */
+  #acceptLearned(endpoint: string, cluster: ClusterIds): boolean {
+    const { expected } = this
+    if (expected === undefined || kinshipOf(cluster, expected) !== 'same') return false
+    if (cluster.identity === undefined) this.#unidentified.add(endpoint)
+    return expected.identity !== undefined || this.#unidentified.has(endpoint)
   }
 
   #switchTo(cluster: ClusterIds): void {
@@ -156,7 +186,7 @@ export class EndpointCheck {
 
   /** True if a node's hello does not establish which cluster the other addresses belong to. */
   isNeeded(endpoint: string, { members }: ServerHello): boolean {
-    if (!this.#isUndecided || members.length === 0) return false
+    if (!this.#isUndecided || members.length === 0 || this.#cluster.isLearned(endpoint)) return false
     return this.#configured.some((address) => address !== endpoint && !members.includes(address))
   }
 
@@ -202,20 +232,9 @@ export class EndpointCheck {
   }
 
   #probe(endpoint: string, helloByEndpoint: Map<string, ServerHello>, onDone: () => void): NodeStream {
-    const noop = (): void => {}
-    return new NodeStream({ endpoint, forward: false }, this.#connector, this.#clock, HELLO_TIMEOUT_MS, {
-      greeted({ hello }) {
-        helloByEndpoint.set(endpoint, hello!)
-        onDone()
-      },
-      lost: onDone,
-
-      helloChanged: noop,
-      responded: noop,
-      held: noop,
-      drained: noop,
-      quiet: noop,
-      revived: noop,
+    return requestHello(this.#connector, this.#clock, endpoint, HELLO_TIMEOUT_MS, (hello) => {
+      if (!(hello instanceof Error)) helloByEndpoint.set(endpoint, hello)
+      onDone()
     })
   }
 }

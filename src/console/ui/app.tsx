@@ -5,7 +5,7 @@ import { ErrorNotice } from './components.tsx'
 import { Login } from './login.tsx'
 import { Logout } from './logout.tsx'
 import { type Page, PAGES } from './pages.ts'
-import { href, type PageProps, useRoute } from './route.ts'
+import { href, isOtherCluster, type PageProps, useRoute } from './route.ts'
 import { Shortcuts } from './shortcuts.tsx'
 
 /** How often the console checks that its node is reachable and its login is still valid. */
@@ -75,12 +75,27 @@ export function App() {
           <ErrorNotice error={error} />
         )}
         {session &&
-          (hasAccess ? (
+          (isOtherCluster(session) ? (
+            <OtherCluster />
+          ) : hasAccess ? (
             <Content key={page?.name} {...{ page, params, session }} />
           ) : (
             <Login session={session} onLogin={reload} />
           ))}
       </main>
+    </>
+  )
+}
+
+function OtherCluster() {
+  return (
+    <>
+      <h1>This is a different cluster</h1>
+      <p class="notice bad" role="alert">
+        From this browser, {location.host} does not lead to the cluster that you came from. If you use a
+        tunnel, open one to another of its nodes.
+      </p>
+      <a href={location.pathname}>Open this cluster instead</a>
     </>
   )
 }

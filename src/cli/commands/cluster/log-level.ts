@@ -1,6 +1,7 @@
 import { Argument, type Command } from 'commander'
 import { callLogLevel } from '../../../client/log-level.ts'
-import type { NodeStatus } from '../../../client/status.ts'
+import { verifiedAddresses } from '../../../client/member-addresses.ts'
+import type { ClusterStatus, NodeStatus } from '../../../client/status.ts'
 import { LOG_LEVELS } from '../../../config/settings.ts'
 import { BalsaError } from '../../../errors.ts'
 import type { Invocation } from '../../context.ts'
@@ -23,13 +24,14 @@ export function addLogLevel(program: Command, invocation: Invocation): void {
     .option('--node <id>', 'apply to this node only')
   command.action(async (level: string | undefined, { node }: { node?: string }) => {
     await withClient(command, invocation, async (call) => {
-      const { nodes: all } = await call.client.status()
+      const status = await call.client.status()
+      const all = status.nodes
       // If no node is reachable, their ids are unknown. Select them all, so that the user sees the cause.
       const isDown = !all.some(({ reachable }) => reachable)
       const selected = all.filter(({ id }) => node === undefined || id === node || isDown)
       if (selected.length === 0)
         throw new UsageError(`unknown node ${node}: expected one of ${all.map(({ id }) => id).join(', ')}`)
-      const nodes = await Promise.all(selected.map((each) => queryNode(each, level, call.options)))
+      const nodes = await Promise.all(selected.map((each) => queryNode(each, status, level, call.options)))
       await printResult(call, { nodes }, nodes.map(formatNodeLevel).join('\n'))
       return nodes.some((each) => 'error' in each) ? ExitCode.Unavailable : ExitCode.Ok
     })
@@ -38,6 +40,7 @@ export function addLogLevel(program: Command, invocation: Invocation): void {
 
 async function queryNode(
   node: NodeStatus,
+  status: ClusterStatus,
   level: string | undefined,
   options: GlobalOptions,
 ): Promise<NodeLevel> {
@@ -45,7 +48,7 @@ async function queryNode(
   if (!node.reachable) return { id, endpoint, error: node.health }
   let failure: string | undefined
   // A node's advertised address may be unreachable from here, as with published container ports.
-  for (const address of new Set([endpoint, ...options.endpoints])) {
+  for (const address of await verifiedAddresses([endpoint, ...options.endpoints], status, options)) {
     try {
       return {
         id,
@@ -64,7 +67,7 @@ async function queryNode(
       failure ??= advice + error.message
     }
   }
-  return { id, endpoint, error: failure! }
+  return { id, endpoint, error: failure ?? 'no address leads to this node' }
 }
 
 function formatNodeLevel(node: NodeLevel): string {

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Command, Option } from 'commander'
 import { fetchClientsReport } from '../../../client/client-report.ts'
+import { verifiedAddresses } from '../../../client/member-addresses.ts'
 import type { ClusterStatus, NodeStatus } from '../../../client/status.ts'
 import { BalsaError, TimeoutError, UnavailableError } from '../../../errors.ts'
 import { formatBytes } from '../../../format.ts'
@@ -132,10 +133,20 @@ async function pollUsage(
   status: ClusterStatus | undefined,
   signal: AbortSignal,
 ): Promise<View> {
-  const members = status?.nodes.flatMap(({ clientAddress }) => clientAddress || []) ?? []
-  const endpoints = [...new Set([...options.endpoints, ...members])]
-  const report = await fetchClientsReport(by === 'client' ? 0 : 1, { ...options, endpoints }, signal)
+  const fetchFrom = (endpoints: readonly string[]) =>
+    fetchClientsReport(by === 'client' ? 0 : 1, { ...options, endpoints }, signal)
+  const report = await fetchFrom(options.endpoints).catch(async (error: unknown) => {
+    if (status === undefined || !(error instanceof UnavailableError)) throw error
+    const untried = addressesIn(status).filter((address) => !options.endpoints.includes(address))
+    const others = await verifiedAddresses(untried, status, options)
+    if (others.length === 0) throw error
+    return fetchFrom(others)
+  })
   return by === 'client' ? clientsView(report, 'load', rows) : hotKeysView(report, by, rows)
+}
+
+function addressesIn(status: ClusterStatus | undefined): string[] {
+  return status?.nodes.flatMap(({ clientAddress }) => clientAddress || []) ?? []
 }
 
 function errorView({ code, message }: BalsaError): View {
@@ -150,24 +161,26 @@ function errorView({ code, message }: BalsaError): View {
  * last reported.
  */
 function statusPoller({ client, options, invocation }: Call): () => Promise<ClusterStatus> {
-  const { tls, login, name, isTimeoutGiven } = options
+  const { tls, name, isTimeoutGiven } = options
   const timeoutMs = isTimeoutGiven ? options.timeoutMs : REFRESH_MS
-  let members: string[] = []
+  let lastSeen: ClusterStatus | undefined
   return async () => {
     const status = await client.status({ timeoutMs })
     if (status.nodes.some(({ reachable }) => reachable)) {
-      members = status.nodes.flatMap(({ clientAddress }) => clientAddress || [])
+      lastSeen = status
       return status
     }
+    const members = addressesIn(lastSeen)
     if (members.every((address) => options.endpoints.includes(address))) return status
+    // From here, these addresses may lead to another cluster, so they get no login.
     await using fallbackClient = await invocation.context.connect({
       endpoints: members,
       timeoutMs,
       tls,
-      login,
       name,
     })
-    return await fallbackClient.status({ timeoutMs })
+    const found = await fallbackClient.status({ timeoutMs })
+    return found.identity === lastSeen?.identity ? found : status
   }
 }
 

@@ -4,15 +4,17 @@ import { formatBytes, formatCount } from '../../../format.ts'
 import { type ActivityMetric, metricOf, formatMetric } from '../../../health/activity.ts'
 import { remedyOf } from '../../../health/conditions.ts'
 import { summaryOf } from '../../../health/summaries.ts'
+import type { Session } from '../../api.ts'
 import type { NodeOverview } from '../../cluster/messages.ts'
 import { ErrorNotice } from '../components.tsx'
+import { hrefOnNode, type PageProps } from '../route.ts'
 import { Facts } from './facts.tsx'
 import { Plots, Swatch } from './plots.tsx'
 import { TransferLeadership } from './transfer.tsx'
 import { type ClusterState, useCluster } from './use-cluster.ts'
 
 /** The Cluster page: the nodes, their health and their load. */
-export function ClusterPage() {
+export function ClusterPage({ session }: PageProps) {
   const { overview, error } = useCluster()
   const isDisconnected = overview !== undefined && error?.code === 'DISCONNECTED'
   const [isTransferring, setTransferring] = useState(false)
@@ -31,7 +33,11 @@ export function ClusterPage() {
       {overview && isTransferring && (
         <TransferLeadership overview={overview} onDone={setMessage} onClose={() => setTransferring(false)} />
       )}
-      {isDisconnected ? <DisconnectedNotice overview={overview} /> : <ErrorNotice error={error} />}
+      {isDisconnected ? (
+        <DisconnectedNotice overview={overview} session={session} />
+      ) : (
+        <ErrorNotice error={error} />
+      )}
       {overview && !error && <Summary overview={overview} />}
       {overview && (
         <div class={error && 'cluster-stale'}>
@@ -68,7 +74,13 @@ function Summary({ overview }: { readonly overview: ClusterState }) {
   )
 }
 
-function DisconnectedNotice({ overview: { self, nodes, at } }: { readonly overview: ClusterState }) {
+function DisconnectedNotice({
+  overview: { self, nodes, at },
+  session,
+}: {
+  readonly overview: ClusterState
+  readonly session: Session
+}) {
   const others = nodes.filter(({ id, clientAddress }) => id !== self && clientAddress !== '')
   return (
     <p class="notice bad cluster-lost" role="alert">
@@ -76,7 +88,7 @@ function DisconnectedNotice({ overview: { self, nodes, at } }: { readonly overvi
       {new Date(at).toLocaleTimeString()}. Reconnecting…
       {others.length > 0 && ' Or open the console on another node:'}
       {others.map(({ id, clientAddress }) => (
-        <a href={`${location.protocol}//${clientAddress}/console`}>{id}</a>
+        <a href={hrefOnNode(clientAddress, session)}>{id}</a>
       ))}
     </p>
   )

@@ -1,9 +1,11 @@
 import './raft.css'
 import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
+import type { Session } from '../../api.ts'
 import type { NodeAction, RaftResponse, ShownNode } from '../../raft/types.ts'
 import { call, forgetToken, issuedToken, useCall } from '../calls.ts'
 import { ErrorNotice } from '../components.tsx'
+import { hrefOnNode, type PageProps } from '../route.ts'
 import { Elections } from './elections.tsx'
 import { Logs } from './logs.tsx'
 import { liveScene, Ring } from './ring.tsx'
@@ -13,7 +15,7 @@ import { outcomeOf, roleOf, summaryOf } from './labels.ts'
 const [FOCUSED_MS, UNFOCUSED_MS] = [500, 1500]
 
 /** The Raft page. */
-export function RaftPage(): JSX.Element {
+export function RaftPage({ session }: PageProps): JSX.Element {
   const { data, error } = useCall('raft', {}, document.hasFocus() ? FOCUSED_MS : UNFOCUSED_MS)
   const [frozen, setFrozen] = useState<RaftResponse>()
   const overview = frozen ?? data
@@ -34,7 +36,7 @@ export function RaftPage(): JSX.Element {
       {error?.code !== 'DISCONNECTED' && <ErrorNotice error={error} />}
       {overview && (
         <>
-          <Servers overview={overview} onAction={() => setFrozen(undefined)} />
+          <Servers overview={overview} session={session} onAction={() => setFrozen(undefined)} />
           <Logs nodes={overview.nodes} />
           <Elections elections={overview.elections} now={overview.now} />
         </>
@@ -45,7 +47,15 @@ export function RaftPage(): JSX.Element {
 
 const VARIABLES = ['currentTerm', 'votedFor', 'commitIndex', 'matchIndex'] as const
 
-function Servers({ overview, onAction }: { overview: RaftResponse; onAction: () => void }): JSX.Element {
+function Servers({
+  overview,
+  session,
+  onAction,
+}: {
+  overview: RaftResponse
+  session: Session
+  onAction: () => void
+}): JSX.Element {
   const { nodes, self, mayControl, elections } = overview
   const [error, setError] = useState<Error>()
   const act = async (id: string, action: NodeAction): Promise<void> => {
@@ -55,7 +65,7 @@ function Servers({ overview, onAction }: { overview: RaftResponse; onAction: () 
       const { moveTo } = await call('controlNode', { id, action, issuedToken: issuedToken() })
       if (moveTo === undefined) return
       forgetToken()
-      location.host = moveTo
+      location.href = hrefOnNode(moveTo, session)
     } catch (failure) {
       setError(failure as Error)
     }

@@ -1,0 +1,42 @@
+import { type Mutant, swarm } from '../mutant.ts'
+
+/** Bugs in how a client treats the addresses that nodes advertise. */
+export const ADDRESSES: readonly Mutant[] = [
+  {
+    name: 'learned-address-trusted',
+    mistake: 'A client accepts any cluster at the address of a leader hint, until it has reached a leader',
+    edits: [
+      {
+        file: 'src/client/dispatch/followed-cluster.ts',
+        find: 'this.isLearned(endpoint) && !this.#acceptLearned(endpoint, cluster)',
+        replace: 'this.id.length > 0 && this.isLearned(endpoint) && !this.#acceptLearned(endpoint, cluster)',
+      },
+    ],
+    caughtBy: swarm('tunnel'),
+  },
+  {
+    name: 'learned-address-gets-password',
+    mistake: 'A client sends its login to an advertised address before it knows the cluster there',
+    edits: [
+      {
+        file: 'src/client/dispatch/learned-addresses.ts',
+        find: 'hasLogin && cluster.isLearned(endpoint)',
+        replace: '!hasLogin && cluster.isLearned(endpoint)',
+      },
+    ],
+    caughtBy: swarm('tunnel'),
+  },
+  {
+    name: 'learned-address-of-restored-copy',
+    mistake:
+      'A client behind a tunnel switches to a local cluster that was restored from a backup of its own',
+    edits: [
+      {
+        file: 'src/client/dispatch/followed-cluster.ts',
+        find: "kinshipOf(cluster, expected) !== 'same'",
+        replace: "!['same', 'successor'].includes(kinshipOf(cluster, expected))",
+      },
+    ],
+    caughtBy: swarm('tunnel'),
+  },
+]
