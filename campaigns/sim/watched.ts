@@ -93,6 +93,10 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.quotas
   }
 
+  sizeOf(key: Uint8Array): number {
+    return this.#machine.sizeOf(key)
+  }
+
   hasQuota(keys: readonly string[]): boolean {
     return this.#machine.hasQuota(keys)
   }

@@ -87,6 +87,7 @@ export class Job {
   #lastSignal: string | undefined
   #firstSignalAt: number | undefined
   #suspendTimer: NodeJS.Timeout | undefined
+  #wasCutShort = false
   /** When to kill any processes that are still running. */
   #killAt = Infinity
   #termination: Promise<void> | undefined
@@ -97,6 +98,11 @@ export class Job {
     this.#graceMs = options.graceMs ?? GRACE_MS
     this.#isInteractive = options.input === undefined && options.context.stdin.isTTY === true
     this.exited = this.#run(command, options)
+  }
+
+  /** True if `terminate` found any of the command's processes still running. */
+  get wasCutShort(): boolean {
+    return this.#wasCutShort
   }
 
   /**
@@ -195,6 +201,7 @@ export class Job {
   async #terminateAll(signal: NodeJS.Signals): Promise<void> {
     // Without the suspension, a process could spawn a child that misses the signal.
     const suspended = this.#suspendAll()
+    this.#wasCutShort = suspended.length > 0
     for (const pid of suspended) send(pid, signal)
     resume(suspended)
     let hasWarned = false

@@ -5,6 +5,7 @@ import type { DeletedRange } from './results.ts'
 import { keyRange, type Range, type ScanOptions } from './scan.ts'
 import { type Runtime, pause } from './runtime.ts'
 import type { CompositeCall } from './composite-call.ts'
+import { pacedByDefault } from './pacing.ts'
 
 /** Other writes wait for one batch, which takes a few milliseconds. Larger ones are hardly faster in total. */
 const DEFAULT_BATCH_SIZE = 1000
@@ -48,13 +49,18 @@ export async function deleteInBatches(
     throw new InvalidArgumentError('batchSize must be a positive integer')
   if (onProgress !== undefined && onProgress !== null) checkFunction('onProgress', onProgress)
   const { from: start, to } = keyRange(range, limits)
+  const later = pacedByDefault(call)
   for (let from = start, deleted = 0; ;) {
     const startedAt = runtime.clock.now()
     let [count, last] = [0, from]
-    const page = { ...call, limit: batchSize, pageSize: Math.min(batchSize, MAX_PAGE_SIZE) }
+    const page = {
+      ...(from === start ? call : later),
+      limit: batchSize,
+      pageSize: Math.min(batchSize, MAX_PAGE_SIZE),
+    }
     for await (const key of client.keys({ from, to }, page)) [count, last] = [count + 1, key]
     const end = count < batchSize ? undefined : keyAfter(last)
-    const batch = await client.deleteRange({ from, to: end ?? to }, call)
+    const batch = await client.deleteRange({ from, to: end ?? to }, later)
     const progress = { deleted: (deleted += batch.deleted), revision: batch.revision }
     try {
       onProgress?.(progress)

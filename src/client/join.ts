@@ -17,6 +17,7 @@ import { promiseOf } from './promise.ts'
 import type { Requests } from './requests.ts'
 import { newLeaseId, type Runtime } from './runtime.ts'
 import { operationOf } from './transaction.ts'
+import { paced } from './pacing.ts'
 
 export interface StoreDeps {
   readonly namespace: Namespace
@@ -137,7 +138,7 @@ export async function transact(
   const { revision, succeeded, results } = await promiseOf<CommandResult>(
     'transaction',
     undefined,
-    (resolve, reject) => requests.write(operation, call, resolve, reject),
+    (resolve, reject) => requests.write(operation, paced(call), resolve, reject),
   )
   return { revision, succeeded, results: stepResultsOf(results) }
 }

@@ -8,6 +8,7 @@ import type { FollowedCluster } from './dispatch/followed-cluster.ts'
 import type { Requests } from './requests.ts'
 import { isOutage } from './retry.ts'
 import type { TokenRenewal } from './token-renewal.ts'
+import { paced } from './pacing.ts'
 
 /** Options for granting a lease. */
 export interface LeaseTerms {
@@ -82,6 +83,8 @@ interface HeldLease {
   renewAt: number
   /** The error of the last renewal, if the cluster refused it. */
   refusal?: BalsaError | undefined
+  /** The options of its revocation. */
+  readonly revocation?: CallOptions
   revoked?: Promise<void>
 }
 
@@ -119,11 +122,11 @@ export class LeaseHolder {
   grant(terms: LeaseTerms & CallOptions): Promise<Lease> {
     return promiseOf('lease', undefined, (resolve, reject) => {
       const { ttlMs, ...options } = checkObject(terms)
-      const sentAt = this.#clock.now()
+      let sentAt = this.#clock.now()
       const operation = { type: 'grantLease', lease: 0n, ttlMs: checkCount('ttlMs', ttlMs) } as const
       const complete = ({ lease = 0n }: { readonly lease?: bigint | undefined }): void =>
         resolve(this.#hold(heldLease(lease, ttlMs, sentAt)))
-      this.#requests.write(operation, options, complete, reject)
+      this.#requests.write(operation, options, complete, reject, () => (sentAt = this.#clock.now()))
     })
   }
 
@@ -133,7 +136,12 @@ export class LeaseHolder {
    */
   grantAs(id: bigint, { ttlMs, ...options }: LeaseTerms & CallOptions, owner?: LeaseOwner): Promise<Lease> {
     return promiseOf('lease', undefined, (resolve, reject) => {
-      const held = heldLease(id, ttlMs, this.#clock.now())
+      const held = { ...heldLease(id, ttlMs, this.#clock.now()), revocation: paced({}) }
+      // Under a rate limit, the grant may wait in this client for longer than the TTL.
+      const onSend = (): void => {
+        held.sentAt = this.#clock.now()
+        held.renewAt = held.sentAt + ttlMs * RENEW_FRACTION
+      }
       const complete = (): void => {
         resolve(this.#hold(held))
         // After a late response, the caller would rely on the lease before the timer can give it up.
@@ -146,9 +154,10 @@ export class LeaseHolder {
       }
       this.#requests.write(
         { type: 'grantLease', lease: id, ttlMs, ...(owner && { owner }) },
-        options,
+        paced(options),
         complete,
         fail,
+        onSend,
       )
     })
   }
@@ -198,7 +207,7 @@ export class LeaseHolder {
       const noop = (): void => {}
       this.#clock.after(2 * held.ttlMs * BATCH_FRACTION, () => this.#sendRevoke(held, noop, noop))
     }
-    this.#upkeep.write({ type: 'revokeLease', lease: held.id }, undefined, resolve, failed)
+    this.#upkeep.write({ type: 'revokeLease', lease: held.id }, held.revocation, resolve, failed)
   }
 
   #abandon(held: HeldLease, reason: BalsaError): void {

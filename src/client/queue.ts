@@ -30,6 +30,7 @@ import type { Lease } from './leases.ts'
 import { TOKEN_WAIT, type Watch, type WatchOptions } from './watch.ts'
 import type { Range, Scan, ScanOptions } from './scan.ts'
 import { discard, join, type JoinDeps, type Place } from './join.ts'
+import { paced } from './pacing.ts'
 
 /** The default TTL of a lock's lease, in milliseconds. */
 export const DEFAULT_TTL_MS = 10_000
@@ -259,7 +260,7 @@ async function waitInPlace(
   const waitSignal = anyOf(signal, wait.limit)
   const read = ({ limit, ...span }: QueueQuery): Promise<QueuePage<Entry>> => {
     const options = { keysOnly: deps.kind !== 'lock', limit: limit || undefined, signal }
-    return retryRead(() => collect(deps.scanCreated(`${name}/`, span, options)), wait.limit)
+    return retryRead(() => collect(deps.scanCreated(`${name}/`, span, paced(options))), wait.limit)
   }
   try {
     for (;;) {
@@ -276,7 +277,12 @@ async function waitInPlace(
       if (isAgreed && ahead.length < permits) return { revision }
       // The first in line decides, so that one mistaken caller does not fail those behind it.
       if (!isAgreed)
-        assertPermits(name, permits, await retryRead(() => firstInQueue(client, name, { signal })), token)
+        assertPermits(
+          name,
+          permits,
+          await retryRead(() => firstInQueue(client, name, paced({ signal }))),
+          token,
+        )
       await waitUntilGone(
         client,
         ahead,

@@ -19,6 +19,7 @@ import type { TransactionBody, TransactionResult } from './transaction.ts'
 import { type Lines, Place } from './update-lines.ts'
 import { CompositeCall } from './composite-call.ts'
 import type { Namespace } from './namespace.ts'
+import { paced } from './pacing.ts'
 
 /** Computes a key's new value from its current entry. Return undefined to leave the key unchanged. */
 export type Update = (current: Entry | undefined) => Value | undefined | Promise<Value | undefined>
@@ -151,6 +152,7 @@ export class Updates {
     const remainingMs = (): number =>
       (options.timeoutMs ? startedAt : Math.max(startedAt, place.progressAt)) + timeoutMs - clock.now()
     const callOptions = (): CallOptions => ({ ...options, timeoutMs: Math.max(1, remainingMs()) })
+    const writeOptions = (): CallOptions => (options.timeoutMs ? callOptions() : paced(callOptions()))
     let draft: { readonly basis: Entries; readonly values: NewValues } | undefined
     try {
       for (let isFirst = true; ; isFirst = false) {
@@ -186,7 +188,7 @@ export class Updates {
           await place.wait(remainingMs, signal)
           continue
         }
-        const written = await write(call, entries, draft.values, { leaseId, ttlMs }, callOptions)
+        const written = await write(call, entries, draft.values, { leaseId, ttlMs }, writeOptions)
         if (written !== undefined) {
           place.finish('written')
           return { revision: written, values: draft.values }

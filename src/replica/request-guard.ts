@@ -1,5 +1,6 @@
 import type { RoleStatus } from '../raft/boundary.ts'
 import type { PendingWrite } from './pending.ts'
+import { DetailsGuard } from './writes/details-guard.ts'
 import { lockoutRefusal } from './writes/lockout.ts'
 import type { Proposals } from './writes/proposals.ts'
 import { upgradeRequired, tooBusy } from './refusals.ts'
@@ -26,6 +27,7 @@ export interface RequestGuardDeps {
 export class RequestGuard {
   readonly #deps: RequestGuardDeps
   readonly #acceptsCertificates: boolean
+  readonly #details = new DetailsGuard()
 
   /** @param acceptsCertificates true if clients can log in with a certificate */
   constructor(deps: RequestGuardDeps, acceptsCertificates: boolean) {
@@ -61,7 +63,7 @@ export class RequestGuard {
   refusalOf(
     write: PendingWrite,
     { role, term }: RoleStatus,
-    proposals: Pick<Proposals, 'accessChanges'>,
+    proposals: Pick<Proposals, 'accessChanges' | 'waiting'>,
   ): ErrorDetail | undefined {
     const { takesSpace, featureLevel = 0, operation, request, weight } = write
     const { levels, peers, spaceGuard, state } = this.#deps
@@ -74,7 +76,9 @@ export class RequestGuard {
       const pending = isCaughtUp ? () => proposals.accessChanges() : undefined
       return lockoutRefusal(operation, request?.user, state.machine, pending)
     }
-    const refusal = takesSpace && spaceGuard.alert ? spaceGuard.refusal(peers.view(), operation) : undefined
-    return refusal ?? (weight === undefined ? undefined : this.responseRefusal(write))
+    const noSpace = takesSpace && spaceGuard.alert ? spaceGuard.refusal(peers.view(), operation) : undefined
+    const refusal = noSpace ?? (weight === undefined ? undefined : this.responseRefusal(write))
+    if (refusal !== undefined || operation?.type !== 'transaction') return refusal
+    return this.#details.admit(operation, request, state.machine, proposals.waiting)
   }
 }

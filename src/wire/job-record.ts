@@ -35,6 +35,11 @@ export function jobIdOf(key: string): string | undefined {
   return suffix === undefined || key === suffix ? undefined : key.slice(0, -suffix.length)
 }
 
+/** The id of the job whose details would have this key, if any. */
+export function ownerOfDetails(key: string): string | undefined {
+  return key.endsWith(DETAILS_SUFFIX) ? jobIdOf(key) : undefined
+}
+
 /** The token in a record. Undefined if the value is not a record. */
 export function tokenIn(value: Uint8Array): number | undefined {
   const text = Buffer.from(value).toString('latin1')
@@ -151,7 +156,7 @@ export interface JobInfo {
   readonly revision: number
   /** The lease with which the job is forgotten. Undefined if it is remembered forever. */
   readonly lease?: string | undefined
-  /** Undefined if the job was run by release 0.3.0, or there was no room or permission for its details. */
+  /** Undefined if the job was run by release 0.3.0, or its details were turned off or refused. */
   readonly attempt?: JobAttempt | undefined
 }
 

@@ -2,7 +2,7 @@
 // and then the named one, if any.
 import type { BalsaError } from '../errors.ts'
 import type { ErrorDetail } from './error-detail.ts'
-import { type JobDetails, TOKEN_IS_REVISION } from './job-record.ts'
+import { type JobDetails, ownerOfDetails, TOKEN_IS_REVISION } from './job-record.ts'
 import {
   type Branch,
   entryIn,
@@ -20,6 +20,7 @@ import {
   releaseTransaction,
   whileHeld,
 } from './lock-transactions.ts'
+import { keyString } from './transaction.ts'
 import type { Condition, KeyEntry, Step, Transaction } from './types.ts'
 
 const MAX_TOKEN_DIGITS = 16
@@ -52,22 +53,25 @@ export function spareMsOf(rememberMs: number): number {
 export function claimTransaction(
   job: StoredJob,
   locks: readonly NewWaiter[],
-  details: JobDetails,
+  details: JobDetails | undefined,
 ): Transaction {
   const join = joinTransaction(locks[0]!, true)
-  return {
-    // The record is in the range of the id's queue.
-    conditions: [...locks.map(queueOf), only(job.detailsKey)].map(isEmpty),
-    then: [...locks.map(putStep), putDetails(job, details), getStep(job.detailsKey)],
-    otherwise: [
-      { type: 'transaction', ...join, conditions: [...join.conditions, hasNoRecord(job)] },
-      getStep(job.detailsKey),
-    ],
+  // The record is in the range of the id's queue.
+  const conditions = locks.map(queueOf).map(isEmpty)
+  const then = locks.map(putStep)
+  const otherwise: Step[] = [
+    { type: 'transaction', ...join, conditions: [...join.conditions, hasNoRecord(job)] },
+  ]
+  if (details !== undefined) {
+    conditions.push(isEmpty(only(job.detailsKey)))
+    then.push(putDetails(job, details), getStep(job.detailsKey))
+    otherwise.push(getStep(job.detailsKey))
   }
+  return { conditions, then, otherwise }
 }
 
 /**
- * - `started`: the caller holds all locks, and the details are its own.
+ * - `started`: the caller holds all locks, and has written any details.
  * - `admitted`: it holds the id's lock.
  * - `queued`: it has joined the id's queue.
  * - `declined`: nothing was written.
@@ -156,6 +160,23 @@ function unlessSuperseded(job: StoredJob, { startRevision }: FinalDetails, step:
     then: [step],
     otherwise: [],
   }
+}
+
+/**
+ * The put of the details in a claim, a start or the note of a failure, whose sender can do without it. Other writes to
+ * such a key, as by an import, have none of these forms.
+ */
+export function optionalDetailsIn({
+  conditions,
+  then,
+}: Transaction): Pick<KeyEntry, 'key' | 'value'> | undefined {
+  const last = then.at(-1)
+  // The Locks service nests the note in an unconditional release.
+  if (last?.type === 'transaction') return conditions.length === 0 ? optionalDetailsIn(last) : undefined
+  const isStart = last?.type === 'range' && conditions.length > 1
+  const isNote = then.length === 1 && conditions[0]?.comparison === 'less'
+  const put = isStart ? then.at(-2) : isNote ? last : undefined
+  return put?.type === 'put' && ownerOfDetails(keyString(put.key)) !== undefined ? put : undefined
 }
 
 export function hasNoRecord({ recordKey }: StoredJob): Condition {

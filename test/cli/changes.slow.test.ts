@@ -181,7 +181,7 @@ const ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
   'cli/habits': ['restore --moment'],
   'cli/keys/import': ['import --dry-run'],
   'cli/keys/lease': ['lease revoke'],
-  'cli/keys/once.slow': ['once --lock --trust-exit-code --grace'],
+  'cli/keys/once.slow': ['once --lock --trust-exit-code --no-details --grace'],
   'cli/keys/undo.slow': ['import --skip-conflicts'],
   'cli/keys/wrapped-command.slow': ['lock --grace', 'elect --grace'],
   'cluster/long/damage': ['recover --set-aside --rebuild'],

@@ -44,11 +44,22 @@ describe('runOnce', () => {
     assert.deepEqual(others, [{ ran: false }, { ran: false }])
     assert.equal((await client.get('one/done'))?.text(), `${ran!.result}`)
     assert.deepEqual(await client.runOnce('one', mustNotRun), { ran: false })
-    // The last call did not wait for its claim, whose lease is granted before this write and revoked later.
-    await client.put('barrier', '')
     await until('one lease', async () => (await client.leases()).length === 1)
     const [lease] = await client.leases()
     assert.deepEqual([lease!.id, lease!.ttlMs], [(await client.get('one/done'))!.lease, 86_401_000])
+  })
+
+  it('skips a finished job with one read', async () => {
+    await client.runOnce('skipped', () => {})
+    const names: string[] = []
+    const other = new BalsaClient({
+      endpoints: [node.clientAddress],
+      hooks: { onEnd: ({ name }) => void names.push(name) },
+    })
+    await other.runOnce('skipped', mustNotRun)
+    await other.runOnce('skipped', mustNotRun, { lock: 'unused' })
+    await other.close()
+    assert.deepEqual(names, ['read', 'read'])
   })
 
   it("lists a first attempt with its lock's token", async () => {
@@ -204,6 +215,53 @@ describe('runOnce', () => {
         error.name === 'LockLostError' && (error.cause as Error).name === 'PermissionDeniedError',
     )
   })
+})
+
+describe("a job's details", () => {
+  const fail = () => Promise.reject(new Error('secret'.repeat(30)))
+
+  it('are no job of their own, unlike other ids with their suffix', async () => {
+    await client.runOnce('item/done', () => {})
+    await assert.rejects(client.runOnce('item/failed', fail))
+    await client.put('item/own.balsa-job', '{}')
+    for (const [name, ran] of Object.entries({ done: false, failed: false, own: true, absent: true })) {
+      const id = `item/${name}.balsa-job`
+      assert.equal((await client.runOnce(id, () => {})).ran, ran)
+      if (!ran) assert.equal(await client.count({ prefix: id }), 1)
+    }
+  })
+
+  it('can be turned off, also for a caller that has to wait', async () => {
+    await Promise.all(
+      [1, 2].map(() => assert.rejects(client.runOnce('off', fail, { details: false }), /secret/)),
+    )
+    await client.runOnce('off', () => {}, { details: false, lock: 'off-lock' })
+    assert.deepEqual(await client.keyTexts({ prefix: 'off' }).toArray(), ['off/done'])
+    assert.notEqual((await client.get('off/done'))!.lease, undefined)
+    await assert.rejects(client.runOnce('off', mustNotRun, { details: 'no' as never }), {
+      code: 'INVALID_ARGUMENT',
+    })
+  })
+
+  for (const limits of [{ maxKeys: 20 }, { maxBytes: 4000 }])
+    for (const way of ['sequence', 'burst'])
+      it(`leave half of ${JSON.stringify(limits)} after a ${way} of failures`, async () => {
+        const prefix = `${way}-${Object.keys(limits)[0]}/`
+        await setQuota(prefix, limits)
+        const calls = []
+        for (let i = 0; i < 15; i++) {
+          calls.push(assert.rejects(client.runOnce(prefix + i, fail), /secret/))
+          if (way === 'sequence') await calls[i]
+        }
+        await Promise.all(calls)
+        assert.notEqual((await jobs(prefix)).length, 0)
+        // Copies of details, as by an import, are ordinary data.
+        const then = Array.from({ length: 10 }, (_, i) => ({
+          put: `${prefix}copy${i}.balsa-job`,
+          value: 'x'.repeat(160),
+        }))
+        await client.transaction({ then })
+      })
 })
 
 describe('runOnce with a named lock', () => {

@@ -18,6 +18,8 @@ const GUARDS: readonly Guard[] = [
   { name: 'full memory', pattern: /low on memory.*Writes are refused/, conditions: ['memory low'] },
   { name: 'low memory', pattern: /low on memory/, conditions: ['memory low'] },
   { name: 'no data to serve', pattern: /use another node/, conditions: ['connected'] },
+  // The job runs without them, so no call fails.
+  { name: 'job details', pattern: /no room for a job's details/, conditions: [] },
   { name: 'quota', pattern: /^QUOTA_EXCEEDED/, conditions: ['quota'] },
   { name: 'rate limit', pattern: /^RATE_LIMITED/, conditions: ['rate limit'] },
   { name: 'history not archived', pattern: /^NOT_ARCHIVED/, conditions: ['archive'] },

@@ -10,10 +10,11 @@ import {
 import { type CallOptions, checkOptions } from '../arguments.ts'
 import { firstInQueue } from '../queue.ts'
 import { checkJobId, isRecord, type JobClient, readDetails } from './keys.ts'
+import { pacedByDefault } from '../pacing.ts'
 
 export type { JobAttempt, JobFailure, JobInfo } from '../../wire/job-record.ts'
 /** @internal */
-export { JOB_STATES, jobIdOf, latestJobs } from '../../wire/job-record.ts'
+export { JOB_STATES, jobIdOf, latestJobs, ownerOfDetails } from '../../wire/job-record.ts'
 
 const CALL_OPTIONS = new Set(['timeoutMs', 'signal'])
 
@@ -30,7 +31,7 @@ export async function* listJobs(
   const call = checkOptions(options, CALL_OPTIONS)
   const scan = client.scan({ prefix }, { ...call, keysOnly: true })
   const read: JobReader = async (keys) =>
-    (await client.read(keys, { ...call, revision: scan.revision })).entries
+    (await client.read(keys, pacedByDefault({ ...call, revision: scan.revision }))).entries
   const jobsAt = async (keys: readonly string[]): Promise<JobInfo[]> =>
     (await Promise.all(keys.map((key) => jobAt(key, prefix, read)))).filter((job) => job !== undefined)
   const batch: string[] = []
@@ -48,7 +49,7 @@ export async function forgetJob(
   options?: CallOptions,
 ): Promise<{ forgotten: boolean }> {
   checkJobId(id)
-  const call = checkOptions(options, CALL_OPTIONS) ?? {}
+  const call = pacedByDefault(checkOptions(options, CALL_OPTIONS) ?? {})
   for (;;) {
     const [{ entries }, details] = await Promise.all([
       client.read([recordKey(id)], call),

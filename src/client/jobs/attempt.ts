@@ -24,14 +24,17 @@ import {
   startTransaction,
   type StoredJob,
 } from '../../wire/job-transactions.ts'
+import { paced } from '../pacing.ts'
 
 /** The next caller waits while a failure is reported, for at most this many milliseconds. */
 const REPORT_TIMEOUT_MS = 2000
 
 const MIN_RENEWAL_INTERVAL_MS = 500
 
-/** The pause between tries to record a job in the background. An otherwise idle process exits during it. */
+/** The pause between tries to record a job in the background. It does not keep the process alive. */
 const RECORD_PAUSE_MS = 250
+
+export const DETAILS_REFUSED = 'running a job without details, because they were refused'
 
 export interface AttemptDeps extends StoreDeps {
   readonly client: JobClient
@@ -69,8 +72,8 @@ export class Attempt {
     this.#token = locks.at(-1)!.token
   }
 
-  /** Replaces `start` if the details were written together with the locks' keys, in a request sent after `sentAt`. */
-  adopt(stored: KeyEntry, sentAt: number): void {
+  /** Replaces `start` if any details were written together with the locks' keys, in a request sent after `sentAt`. */
+  adopt(stored: KeyEntry | undefined, sentAt: number): void {
     this.#stored = stored
     this.#storedAt = sentAt
     this.#startedAt = this.#deps.runtime.clock.now()
@@ -80,11 +83,13 @@ export class Attempt {
    * Resolves to false if the job is done. Otherwise, writes its details. The record will share their lease, so a cluster
    * that is out of leases, disk space or memory refuses the job now, and not after it has run.
    *
+   * @param hasDetails false to only check the record
    * @param known the present details, if the caller has seen them and no record while it held the locks
    */
-  async start(signal: AbortSignal, known?: StoredDetails): Promise<boolean> {
+  async start(signal: AbortSignal, hasDetails: boolean, known?: StoredDetails): Promise<boolean> {
     const { client, runtime } = this.#deps
     const start = async (): Promise<boolean> => {
+      if (!hasDetails) return !(await isDone(client, this.#id, { signal }))
       if (known !== undefined && (await this.#replaceDetails(known, signal))) return true
       for (;;) {
         const [done, previous] = await Promise.all([
@@ -128,7 +133,7 @@ export class Attempt {
       return outcome.succeeded
     } catch (err) {
       if (!(err instanceof BalsaError && refusesOnlyDetails(err))) throw limitBehind(err) ?? err
-      reporter.log('warn', { job: this.#id, err }, 'running a job without details, because they were refused')
+      reporter.log('warn', { job: this.#id, err }, DETAILS_REFUSED)
       return true
     }
   }
@@ -227,7 +232,7 @@ export class Attempt {
         const ttlMs = Math.min(this.#job.rememberMs + extraMs, Number.MAX_SAFE_INTEGER)
         requests.write(
           { type: 'grantLease', lease: 0n, ttlMs },
-          { timeoutMs },
+          paced({ timeoutMs }),
           ({ lease }) => resolve(lease),
           reject,
         )

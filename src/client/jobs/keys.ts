@@ -1,11 +1,19 @@
 import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
-import { detailsKey, foreignRecord, recordKey, tokenIn } from '../../wire/job-record.ts'
+import {
+  detailsIn,
+  detailsKey,
+  foreignRecord,
+  ownerOfDetails,
+  recordKey,
+  tokenIn,
+} from '../../wire/job-record.ts'
 import type { CallOptions } from '../arguments.ts'
 import type { QueueClient } from '../queue.ts'
 import type { Entry } from '../results.ts'
 import type { TransactionBody, TransactionResult } from '../transaction.ts'
 import type { Namespace } from '../namespace.ts'
 import type { StoredJob } from '../../wire/job-transactions.ts'
+import { pacedByDefault } from '../pacing.ts'
 
 /** The client methods that jobs use. */
 export interface JobClient extends QueueClient {
@@ -28,7 +36,14 @@ export function isRecord(id: string, entry: { readonly value: Uint8Array } | und
 }
 
 export async function isDone(client: JobClient, id: string, call: CallOptions): Promise<boolean> {
-  return isRecord(id, (await client.read([recordKey(id)], call)).entries[0])
+  return isRecord(id, (await client.read([recordKey(id)], pacedByDefault(call))).entries[0])
+}
+
+/** True if an id is the key of another job's details, as when a worker runs a job for each key that it lists. */
+export async function namesDetails(client: JobClient, id: string, call: CallOptions): Promise<boolean> {
+  const owner = ownerOfDetails(id)
+  const entry = owner === undefined ? undefined : await readDetails(client, owner, call)
+  return entry !== undefined && detailsIn(entry.value) !== undefined
 }
 
 /** A job needs permission only for `ID/`, which does not cover its details. */
@@ -38,7 +53,7 @@ export async function readDetails(
   call: CallOptions,
 ): Promise<Entry | undefined> {
   try {
-    return (await client.read([detailsKey(id)], call)).entries[0]
+    return (await client.read([detailsKey(id)], pacedByDefault(call))).entries[0]
   } catch (error) {
     if (error instanceof PermissionDeniedError) return undefined
     throw error

@@ -25,15 +25,21 @@ export interface OnceOptions extends Omit<LockOptions, 'permits'> {
    * this lock's key and token.
    */
   readonly lock?: string | undefined
+  /**
+   * False stores no details in `ID.balsa-job`, and so no error messages. `jobs` then lists the job only once it is done.
+   * Default: true.
+   */
+  readonly details?: boolean | undefined
 }
 
-/** `ran` is false if another caller has finished the task. */
+/** `ran` is false if another caller has finished the task, or the id is the key of another job's details. */
 export type OnceResult<Result> =
   { readonly ran: true; readonly result: Result } | { readonly ran: false; readonly result?: undefined }
 
 const ONCE_OPTIONS = new Set<string>([
   'rememberMs',
   'lock',
+  'details',
   'ttlMs',
   'waitMs',
   'timeoutMs',
@@ -78,7 +84,8 @@ export async function runOnce<Result>(
 
 function checkOnceOptions(id: string, given: OnceOptions | undefined): OnceOptions {
   const options = checkOptions(given, ONCE_OPTIONS) ?? {}
-  const { rememberMs, lock } = options
+  const { rememberMs, lock, details = true } = options
+  if (typeof details !== 'boolean') throw new InvalidArgumentError('details must be true or false')
   checkQueueOptions(options)
   if (rememberMs !== undefined && rememberMs !== Infinity) checkCount('rememberMs', rememberMs)
   if (lock !== undefined && (typeof lock !== 'string' || lock === '' || lock === id))
@@ -89,9 +96,15 @@ function checkOnceOptions(id: string, given: OnceOptions | undefined): OnceOptio
 /** Resolves to undefined if the job is done. Starts over if a lock is lost before the task can start. */
 async function claimJob(deps: OnceDeps, id: string, options: OnceOptions): Promise<Claim | undefined> {
   const { client, queue } = deps
-  const { rememberMs = DEFAULT_REMEMBER_MS, ttlMs = DEFAULT_TTL_MS, signal, stopSignal } = options
+  const {
+    rememberMs = DEFAULT_REMEMBER_MS,
+    ttlMs = DEFAULT_TTL_MS,
+    details = true,
+    signal,
+    stopSignal,
+  } = options
   const since = queue.runtime.clock.now()
-  let opening = await openJob(client, queue, id, { ...options, rememberMs, ttlMs })
+  let opening = await openJob(client, queue, id, { ...options, rememberMs, ttlMs, details })
   if (opening === undefined) return undefined
   const acquire = async (name: string, value: string, stop?: AbortSignal, place?: Place): Promise<Lock> =>
     new Lock(await reachFront(client, queue, name, value, { ...options, stopSignal: stop }, since, place))
@@ -101,11 +114,11 @@ async function claimJob(deps: OnceDeps, id: string, options: OnceOptions): Promi
     timeoutMs: Math.min(Math.max(deps.attempt.timeoutMs, ttlMs), MAX_TIMEOUT_MS),
   }
   const attemptWith = (locks: readonly Lock[]): Attempt => new Attempt(attemptDeps, id, rememberMs, locks)
-  if (opening.started !== undefined) {
+  if (opening.hasStarted) {
     const locks = locksAt(client, opening.places, stopSignal)
     if (signal?.aborted !== true && !locks.at(-1)!.signal.aborted) {
       const attempt = attemptWith(locks)
-      attempt.adopt(opening.started, since)
+      attempt.adopt(opening.details, since)
       return { locks, attempt }
     }
     for (const lock of locks) void lock[Symbol.asyncDispose]()
@@ -126,7 +139,7 @@ async function claimJob(deps: OnceDeps, id: string, options: OnceOptions): Promi
         locks.push(await acquire(options.lock, '', idLock.signal))
       const attempt = attemptWith(locks)
       const hasLocks = options.lock === undefined || locks.length > 1
-      if (hasLocks && (await attempt.start(anyOf(signal, locks.at(-1)!.signal), known)))
+      if (hasLocks && (await attempt.start(anyOf(signal, locks.at(-1)!.signal), details, known)))
         return { locks, attempt }
     } catch (error) {
       const loss = locks.find((lock) => lock.loss !== undefined)?.loss

@@ -237,6 +237,20 @@ describe('Locks.StartJob and FinishJob', () => {
     assert.deepEqual([run.decision, run.attempt, await finish(run)], [RUN, 0, { held: true }])
   })
 
+  it("skip an id that names another job's details", async () => {
+    await finish(await start('item'))
+    assert.equal((await start('item.balsa-job')).decision, DONE)
+    assert.equal(await client.count({ prefix: 'item' }), 2)
+    assert.equal((await start('absent.balsa-job')).decision, RUN)
+  })
+
+  it('leave half of a quota free of details', async () => {
+    await setQuota('half/', { maxBytes: 2000 })
+    const runs = await Promise.all(Array.from({ length: 10 }, (_, i) => start(`half/${i}`)))
+    for (const run of runs) await finish(run, 'x'.repeat(200))
+    await client.put('half/data', 'x'.repeat(990))
+  })
+
   it('are refused by a full quota before a job, but not afterward', async () => {
     const [good, bad] = [await start('full/good'), await start('full/bad')]
     await setQuota('full/', { maxBytes: 1 })

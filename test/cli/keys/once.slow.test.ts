@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { constants } from 'node:os'
@@ -75,6 +76,28 @@ describe('balsa once', () => {
     assert.match(errors, /skipped: .*expires in (23h|1d).*`balsa job forget daily`/)
     await once('migration', '--remember', 'forever', '--', 'true')
     assert.match((await once('migration', '--', 'false')).errors, /never expires/)
+  })
+
+  it('warns about an id that ends in a slash, whether it runs or not', async () => {
+    for (const command of ['true', 'false']) {
+      const { exitCode, errors } = await once('nightly/', '--', command)
+      assert.equal(exitCode, 0)
+      assert.match(errors, /warning: the job id "nightly\/" ends in a slash/)
+    }
+  })
+
+  it('stores no details with --no-details, and skips an id that names any', async () => {
+    await once('bare', '--no-details', '--', 'false')
+    assert.equal(await client.count({ prefix: 'bare' }), 0)
+    await once('bare', '--', 'false')
+    assert.match((await once('bare.balsa-job', '--', 'false')).errors, /skipped: .*details of the job bare/)
+  })
+
+  it('records a command that finished while its wrapper was paused', async () => {
+    const { ended, finish } = await startPolite(newWorld(), 'once', 'paused', '--ttl', '3s')
+    finish()
+    execFileSync('sleep', ['3'])
+    assert.deepEqual([(await ended).exitCode, await stateOf('paused')], [3, 'done'])
   })
 
   it('waits for --lock, and says when it joins the queue again', async () => {

@@ -1,5 +1,5 @@
 import { timeOfDay } from '../../../clock.ts'
-import { detailsIn, foreignRecord, nextDetails, tokenIn } from '../../../wire/job-record.ts'
+import { detailsIn, foreignRecord, nextDetails, ownerOfDetails, tokenIn } from '../../../wire/job-record.ts'
 import {
   detailsEntryIn,
   hasNoRecord,
@@ -73,6 +73,8 @@ class JobStart {
 
   async decide(): Promise<StartJobResponse> {
     const { id: name, lease, noWait } = this.#job.request
+    if (ownerOfDetails(name) !== undefined && (await this.#namesDetails()))
+      return { ...BUSY, decision: 'done' }
     const turn = {
       name,
       lease,
@@ -99,6 +101,14 @@ class JobStart {
       (await takeTurn(this.#store, turn, this.#caller, (named) => this.#start([idLock, named])))
     if (response === undefined) await this.#giveUp(idLock.token)
     return response ?? BUSY
+  }
+
+  /** True if the id is the key of another job's details, as when a worker starts a job for each key that it lists. */
+  async #namesDetails(): Promise<boolean> {
+    const keys = [Buffer.from(this.#job.request.id), this.#job.idKey]
+    const [entry, own] = (await this.#store.get(keys, this.#caller).catch(skipDetails)) ?? []
+    // An earlier try may have joined the queue before the details were written.
+    return own === undefined && entry !== undefined && detailsIn(entry.value) !== undefined
   }
 
   /** Only reads, unless the caller is in the queue, so it also works where writes are refused. */

@@ -1,6 +1,7 @@
 import type { Command, Option } from 'commander'
 import type { Leadership, Lock } from '../../../client/locks.ts'
 import type { QueueOptions } from '../../../client/queue.ts'
+import { ownerOfDetails } from '../../../client/jobs/admin.ts'
 import { MAX_LISTED } from '../../../client/inspection.ts'
 import { BalsaError, JobNotRecordedError, LockLostError } from '../../../errors.ts'
 import { type Invocation, write } from '../../context.ts'
@@ -18,7 +19,7 @@ import { type Call, printResult, withClient, printExitReason } from '../../with-
 import { InterruptedError, interruptible } from '../../signals.ts'
 import { graceOption, Job, type JobResult } from '../../job.ts'
 import type { LockListFlags } from './lock-list.ts'
-import { checkName } from '../../mistakes.ts'
+import { checkName, warn } from '../../mistakes.ts'
 import { accessAdvice } from '../../output/access-advice.ts'
 import { formatRoundedDuration } from '../../input/values.ts'
 import type { Logger } from '../../../client/monitoring/reporter.ts'
@@ -97,6 +98,7 @@ export function addLock(program: Command, invocation: Invocation): void {
 interface OnceFlags extends HoldOptions {
   readonly remember?: number
   readonly lock?: string
+  readonly details: boolean
   readonly trustExitCode?: boolean
 }
 
@@ -116,6 +118,7 @@ export function addOnce(program: Command, invocation: Invocation): void {
     .argument('<command...>')
     .addOption(rememberOption())
     .option('--lock <name>', 'also hold this lock, so that jobs with different ids do not overlap')
+    .option('--no-details', 'do not store the host, times and last failure for `balsa job ls`')
     .option('--trust-exit-code', 'record exit code 0 as success even if the command was told to stop')
   command.action((id: string, commandArgs: string[], flags: OnceFlags) =>
     withInterruptibleClient(command, invocation, flags, (call, options) =>
@@ -138,18 +141,30 @@ async function runOnce(
   flags: OnceFlags,
   options: AcquireOptions,
 ): Promise<number> {
+  if (id.endsWith('/'))
+    await warn(
+      call.invocation.context,
+      `the job id "${id}" ends in a slash. If a variable after it is not set, all runs share this id, and later ones are skipped`,
+    )
   let outcome: Outcome | undefined
   const task = async (lock: Lock): Promise<void> => {
     options.signal.throwIfAborted()
     outcome = await run(call, commandArgs, lock, flags, flags.trustExitCode ? 0 : SIGNAL_SPREAD_MS)
     const stop = stopFailure(outcome)
-    if (outcome.exitCode !== 0 || (stop !== undefined && !flags.trustExitCode))
+    // A command may finish while this process is paused, and so before the loss of the lock can reach it.
+    const wasTold = outcome.signal !== undefined || outcome.wasCutShort
+    if (outcome.exitCode !== 0 || (wasTold && !flags.trustExitCode))
       throw new CommandFailure(stop?.message ?? `exited with code ${outcome.exitCode}`)
     lock.markFinished()
   }
   const job = `job ${JSON.stringify(id)}`
   try {
-    await call.client.runOnce(id, task, { ...options, rememberMs: flags.remember, lock: flags.lock })
+    await call.client.runOnce(id, task, {
+      ...options,
+      rememberMs: flags.remember,
+      lock: flags.lock,
+      details: flags.details,
+    })
   } catch (error) {
     if (error instanceof JobNotRecordedError || error instanceof LockLostError) {
       const advice = 'The command succeeded. Check `balsa job ls` before you repeat it.'
@@ -162,29 +177,29 @@ async function runOnce(
   }
   if (outcome?.loss !== undefined)
     return reportRun(call, lossFailure(outcome.loss), `${job} ran and is recorded`)
-  if (outcome === undefined && !call.options.json) {
-    const advice = `To run it again, use \`balsa job forget ${quote(id)}\``
-    await printExitReason(
-      call,
-      `skipped: ${id} has already run, and its record ${await expiryOf(call, id)}. ${advice}`,
-    )
-  }
+  if (outcome === undefined && !call.options.json)
+    await printExitReason(call, `skipped: ${id} ${await skipCause(call, id)}`)
   return ExitCode.Ok
 }
 
 /** A failed lookup only makes the text less precise. */
-async function expiryOf({ client, options: { timeoutMs } }: Call, id: string): Promise<string> {
+async function skipCause({ client, options: { timeoutMs } }: Call, id: string): Promise<string> {
+  const hasRun = (expiry: string): string =>
+    `has already run, and its record ${expiry}. To run it again, use \`balsa job forget ${quote(id)}\``
   try {
     const record = await client.get(`${id}/done`, { timeoutMs })
+    const owner = ownerOfDetails(id)
+    if (record === undefined && owner !== undefined)
+      return `is not a job, but holds the details of the job ${owner}`
     if (record !== undefined) {
-      if (record.lease === undefined) return 'never expires'
+      if (record.lease === undefined) return hasRun('never expires')
       const [lease] = await client.leases({ ids: [record.lease], timeoutMs })
-      if (lease !== undefined) return `expires in ${formatRoundedDuration(lease.leftMs)}`
+      if (lease !== undefined) return hasRun(`expires in ${formatRoundedDuration(lease.leftMs)}`)
     }
   } catch (error) {
     if (!(error instanceof BalsaError)) throw error
   }
-  return 'expires as set by --remember'
+  return hasRun('expires as set by --remember')
 }
 
 /**
@@ -278,6 +293,7 @@ function queueLogger({ context }: Invocation): Logger {
 interface Outcome extends JobResult {
   /** The cause, if the lock was lost while the command ran. */
   readonly loss: BalsaError | undefined
+  readonly wasCutShort: boolean
 }
 
 /** Runs the command of `lock` or `elect`, and resolves to the exit code. */
@@ -311,7 +327,11 @@ async function run(
   const onLost = (): void => job.terminate(mayHaveSuccessor(signal.reason as BalsaError) ? 0 : ttl / 20)
   signal.addEventListener('abort', onLost)
   try {
-    return { ...(await job.exited), loss: signal.reason as BalsaError | undefined }
+    return {
+      ...(await job.exited),
+      loss: signal.reason as BalsaError | undefined,
+      wasCutShort: job.wasCutShort,
+    }
   } finally {
     signal.removeEventListener('abort', onLost)
   }
