@@ -9,6 +9,30 @@ export const JOBS: readonly Mutant[] = [
     caughtBy: swarm('jobs'),
   },
   {
+    name: 'jobs-finished-job-runs-again',
+    mistake: 'A task that could not notice its lost lock counts as unfinished, so its work is repeated',
+    edits: [{ file: 'src/client/jobs/task-argument.ts', find: 'wasUsed = false', replace: 'wasUsed = true' }],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'jobs-shutdown-recorded',
+    mistake: 'A task without an argument is recorded although a shutdown has cut it short',
+    edits: [{ file: 'src/client/jobs/once.ts', find: ' || locks[0]!.wasStopped', replace: '' }],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'jobs-skip-writes',
+    mistake: 'A caller joins the queue of a finished job before it skips it',
+    edits: [
+      {
+        file: 'src/client/jobs/opening.ts',
+        find: 'call))) return undefined',
+        replace: 'call))) return NO_PROGRESS',
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
     name: 'jobs-no-room-for-record',
     mistake:
       "The record does not take the place of the lock's key, so a quota refuses it after the job has run",

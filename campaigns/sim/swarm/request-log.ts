@@ -6,12 +6,14 @@ import type { BalsaError } from '../../../src/errors.ts'
 export class RequestLog {
   /** The leases whose renewal was refused for the client's credentials, and has not succeeded since. */
   readonly refusedLeases = new Set<bigint>()
+  writes = 0
   #onNextSuccess: (() => void) | undefined
 
   constructor(client: BalsaClient) {
     const { dispatcher } = depsOf(client)
     const submit = dispatcher.submit.bind(dispatcher)
     dispatcher.submit = (name, body, size, timeoutMs, signal, reject, outlivesClose) => {
+      if (body.type === 'write') this.writes++
       const renewed = body.type === 'read' && body.leases?.renew ? body.leases.leases : []
       const onSuccess = this.#onNextSuccess
       this.#onNextSuccess = undefined

@@ -100,12 +100,13 @@ export class ServiceCaller extends Contender {
     const terms = { lock: named?.name ?? '', rememberMs, rememberForever: rememberMs === 0, noWait }
     const request = { id: job.id, lease: BigInt(lease.id), ...terms }
     const since = world.ledger.revision
+    const calledAt = world.events.now
     const { decision, handle, token } = await this.#call(startJobMethod, request, lease)
     this.count(`service jobs ${decision}`)
     if (decision === 'busy' && !noWait) broken('it did not wait')
     if (decision === 'done' && !job.wasDoneSince(since)) broken('it was skipped without a record')
     if (decision !== 'run') return
-    job.started(token)
+    job.started(token, calledAt)
     await this.#hold(
       lease,
       new Map([
@@ -119,6 +120,7 @@ export class ServiceCaller extends Contender {
     const { held } = await this.#call(finishJobMethod, { handle, succeeded, failure: '' }, lease)
     if (held && isLost) broken('its lock had expired, but is reported as held')
     if (succeeded && !job.wasDoneSince(since)) broken('it finished without a record')
+    if (succeeded) job.settled(since)
   }
 
   async #hold(lease: Lease, tokens: ReadonlyMap<WatchedLock, number>): Promise<void> {

@@ -1,13 +1,20 @@
 import type { OnceResult } from '../../../src/client/jobs/once.ts'
 import type { Mirror } from '../../../src/client/mirror.ts'
-import { BalsaError } from '../../../src/errors.ts'
+import { AbortedError, BalsaError } from '../../../src/errors.ts'
 import { expectDeadHolderExpiry } from './expiry-bound.ts'
 import type { Swarm } from './swarm.ts'
 import type { WorldView } from '../world-view.ts'
 import { Contender } from '../locks/contender.ts'
 import type { JobBoard } from './job-board.ts'
 import { RequestLog } from './request-log.ts'
-import { type CallTarget, leaseOfKey, type TaskRun, type Turn, WatchedCall } from './watched-call.ts'
+import {
+  type CallTarget,
+  leaseOfKey,
+  type TaskRun,
+  type TaskStyle,
+  type Turn,
+  WatchedCall,
+} from './watched-call.ts'
 import { FOREIGN_VALUE, JOB_PREFIX, type WatchedJob } from './watched-job.ts'
 
 /** With two, whatever happens to one call's process or client also hits the other, at any stage. */
@@ -22,6 +29,8 @@ const THINK_MS = 250
 const RETRY_MS = 500
 
 const DAY_MS = 86_400_000
+
+const STYLES: readonly TaskStyle[] = ['plain', 'abortable', 'marking']
 
 /** Something that happens while a task runs. */
 interface Mishap {
@@ -88,6 +97,7 @@ export class TaskRunner extends Contender {
     if (roll < 15) return this.#lock()
     if (roll < 27) return this.#lead()
     const job = this.#board.pickJob(this.rng)
+    if (roll >= 80 && job.isDoneSince(this.world.ledger.revision)) return this.#skipJob(job)
     return roll < 37 ? this.#runOldJob(job).catch(ignoreBalsaError) : this.#runJob(job)
   }
 
@@ -120,7 +130,11 @@ export class TaskRunner extends Contender {
     const lock = this.rng.pick(this.world.locks)
     const call = this.#newCall({ lock })
     const options = { ...call.options, permits: lock.permits }
-    const outcome = this.client.lock(lock.name, (turn) => this.#perform(call, turn), options)
+    const outcome = this.client.lock(
+      lock.name,
+      (turn) => this.#perform(call, turn, this.rng.pick(STYLES)),
+      options,
+    )
     return this.#settle(
       call,
       outcome.then((result) => ({ ran: true, result })),
@@ -135,9 +149,24 @@ export class TaskRunner extends Contender {
     const call = this.#newCall({ job, lock: named ?? job.lock })
     call.isImpatient = waitMs !== undefined
     const task = (turn: Turn): Promise<TaskRun> =>
-      this.#perform(call, turn, () => job.finished(turn.token, rememberMs ?? DAY_MS))
-    const options = { ...call.options, lock: named?.name, rememberMs, waitMs }
+      this.#perform(call, turn, rng.pick(STYLES), (token) => job.finished(token, rememberMs ?? DAY_MS))
+    const options = { ...call.options, lock: named?.name, rememberMs, waitMs, details: rng.chance(0.8) }
     return this.#settle(call, this.client.runOnce(job.id, task, options))
+  }
+
+  /** Calls a finished job with a client that does nothing else, and counts its writes. */
+  async #skipJob(job: WatchedJob): Promise<void> {
+    const { revision } = this.world.ledger
+    const client = this.connect()
+    const requests = new RequestLog(client)
+    // The record may expire in the meantime.
+    const decline = (): Promise<never> => Promise.reject(new AbortedError('declined'))
+    await client.runOnce(job.id, decline, { ttlMs: 1000, waitMs: 0 }).catch(ignoreBalsaError)
+    await client.close()
+    if (!job.isDoneSince(revision)) return
+    this.count('skips counted')
+    if (requests.writes > 0)
+      this.world.broken('jobs', `${job.id}: skipping it took ${requests.writes} write(s)`)
   }
 
   /** Follows the protocol of release 0.3.0, with a task that ignores its signal. */
@@ -158,7 +187,7 @@ export class TaskRunner extends Contender {
     const call = this.#newCall({ lock: election })
     const serve = async (term: Turn): Promise<void> => {
       this.count('terms')
-      await this.#perform(call, term)
+      await this.#perform(call, term, 'abortable')
       if (!term.signal.aborted) call.stop()
     }
     try {
@@ -191,10 +220,16 @@ export class TaskRunner extends Contender {
 
   // ---- tasks ----
 
-  async #perform(call: WatchedCall, turn: Turn, onFinished?: () => void): Promise<TaskRun> {
+  async #perform(
+    call: WatchedCall,
+    argument: Turn,
+    style: TaskStyle,
+    onFinished?: (token: number) => void,
+  ): Promise<TaskRun> {
     const { process, rng, world } = this
+    const turn = style === 'plain' ? peekAt(argument) : argument
     const { signal, markFinished } = turn
-    const run = call.taskStarted(turn)
+    const run = call.taskStarted(turn, style)
     let workMs = rng.exponential(WORK_MS)
     if (world.isInjectingFaults && rng.chance(0.6)) {
       const { happen, isLong } = rng.weighted(this.#mishapsOf(call, turn), ({ weight }) => weight)
@@ -202,18 +237,22 @@ export class TaskRunner extends Contender {
       this.#disturbIn(rng.chance(0.8) ? rng.between(0, workMs) : workMs + rng.exponential(5), happen)
       if (isLong) workMs += call.ttlMs
     }
-    await new Promise<unknown>((resolve) => {
-      signal.addEventListener('abort', resolve, { once: true })
-      void process.sleep(workMs).then(resolve)
+    // An abort during the last piece of work comes too late to cut it short.
+    const heedsAbort = rng.chance(0.7)
+    let isFinished = await new Promise<boolean>((resolve) => {
+      if (heedsAbort && style !== 'plain')
+        signal.addEventListener('abort', () => resolve(false), { once: true })
+      void process.sleep(workMs).then(() => resolve(!(heedsAbort && call.isStopped)))
     })
     if (signal.aborted) await process.sleep(rng.chance(0.1) ? 1.5 * call.ttlMs : rng.exponential(CLEANUP_MS))
-    const isMarked = markFinished !== undefined && rng.chance(0.4)
-    if (isMarked) markFinished()
-    if (isMarked && signal.aborted) this.count('tasks finished despite an abort')
-    if (markFinished && world.isInjectingFaults && rng.chance(0.15)) run.thrown = new Error('failed')
-    const isFinished = isMarked || !(signal.aborted || run.thrown)
+    if (call.target.lock !== this.#board.election && world.isInjectingFaults && rng.chance(0.15)) {
+      run.thrown = new Error('failed')
+      // Otherwise, only its cleanup has failed.
+      if (rng.chance(0.6)) isFinished = false
+    }
+    if (isFinished && style === 'marking') markFinished!()
     call.taskEnded(run, isFinished)
-    if (isFinished) onFinished?.()
+    if (isFinished) onFinished?.(turn.token)
     if (run.thrown) throw run.thrown
     return run
   }
@@ -267,6 +306,12 @@ export class TaskRunner extends Contender {
     for (const link of links) world.network.block(...link)
     world.undoAfter(milliseconds, () => links.forEach((link) => world.network.unblock(...link)))
   }
+}
+
+/** The checks need the lock even of a task that never reads it. Like a debugger, this goes unnoticed. */
+function peekAt(turn: Turn): Turn {
+  const { key, token, signal } = Object.getOwnPropertyDescriptors(turn)
+  return { key: key.value!, token: token.value!, signal: signal.value! }
 }
 
 function ignoreBalsaError(error: unknown): undefined {

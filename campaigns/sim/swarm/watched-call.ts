@@ -26,6 +26,15 @@ export interface CallTarget {
   readonly job?: WatchedJob
 }
 
+/**
+ * The kinds of task in the manual:
+ *
+ * - `plain` takes no argument. Only the application's own shutdown can cut it short.
+ * - `abortable` returns early once its signal is aborted.
+ * - `marking` does too, and calls `markFinished` when its work is done.
+ */
+export type TaskStyle = 'plain' | 'abortable' | 'marking'
+
 /** One execution of a task, which returns this object as its result. */
 export interface TaskRun {
   readonly turn: Turn
@@ -33,6 +42,8 @@ export interface TaskRun {
   readonly keys: readonly string[]
   /** False if it started right after a pause, when the key of its job's own lock may have been gone. */
   readonly hasAllKeys: boolean
+  readonly style: TaskStyle
+  /** `finished` if it did all its work, whatever happened to its signal. */
   state: 'running' | 'finished' | 'unfinished'
   thrown?: Error
 }
@@ -52,7 +63,10 @@ export class WatchedCall {
   readonly #wait = new AbortController()
   readonly #stop = new AbortController()
   readonly #startRevision: number
+  readonly #calledAt: number
   #isStopped = false
+  /** True if the manual warns that the task's job may run again, even if its work is done. */
+  #mayRepeat = false
   #hasResponse = false
   #run: TaskRun | undefined
 
@@ -62,11 +76,16 @@ export class WatchedCall {
     this.target = target
     this.ttlMs = ttlMs
     this.#startRevision = deps.world.ledger.revision
+    this.#calledAt = deps.world.events.now
     deps.requests.followNext(() => (this.#hasResponse = true))
   }
 
   get options(): { ttlMs: number; signal: AbortSignal; stopSignal: AbortSignal } {
     return { ttlMs: this.ttlMs, signal: this.#wait.signal, stopSignal: this.#stop.signal }
+  }
+
+  get isStopped(): boolean {
+    return this.#isStopped
   }
 
   abortWait(): void {
@@ -83,7 +102,7 @@ export class WatchedCall {
     this.#isStopped = true
   }
 
-  taskStarted(turn: Turn): TaskRun {
+  taskStarted(turn: Turn, style: TaskStyle): TaskRun {
     const { board, process, world } = this.#deps
     const { job, lock } = this.target
     const { key, token, signal, lossSignal = signal } = turn
@@ -93,12 +112,12 @@ export class WatchedCall {
     const own = isNamed && process.awake ? job.lock.first : undefined
     if (isNamed && process.awake && own === undefined) this.#broken("its task started without the job's lock")
     const keys = own ? [key, own.key] : [key]
-    const run: TaskRun = { turn, keys, hasAllKeys: !isNamed || own !== undefined, state: 'running' }
+    const run: TaskRun = { turn, style, keys, hasAllKeys: !isNamed || own !== undefined, state: 'running' }
     const holder = { holder: process.name, process }
     // A task that was merely told to stop still relies on its lock.
     lock.granted({ ...holder, key, token, signal: whileRunning(run, lossSignal) })
     if (own) job!.lock.granted({ ...holder, ...own, signal: whileRunning(run, signal) })
-    job?.started(token)
+    job?.started(token, this.#calledAt)
     for (const each of keys) board.keysInUse.add(each)
     signal.addEventListener('abort', () => this.#checkLoss(run), { once: true })
     if (isNamed) world.countTurn('jobs under a named lock')
@@ -108,6 +127,9 @@ export class WatchedCall {
   taskEnded(run: TaskRun, isFinished: boolean): void {
     const { board, process, world } = this.#deps
     run.state = isFinished ? 'finished' : 'unfinished'
+    const wasTold = run.style === 'plain' ? this.#isStopped : run.turn.signal.aborted
+    this.#mayRepeat = run.style !== 'marking' && (wasTold || run.thrown !== undefined)
+    if (isFinished && run.turn.signal.aborted) world.countTurn(`${run.style} tasks finished despite an abort`)
     world.trace.note(process.name, () => `leaves its task under ${run.turn.key} ${run.state}`)
     for (const key of run.keys) board.keysInUse.delete(key)
     if (this.#isStopped && !run.turn.signal.aborted) this.#broken('its task was not told to stop')
@@ -118,6 +140,7 @@ export class WatchedCall {
       this.#broken(`it returned ran: ${ran}, which is not what its task did`)
     if (ran && (result.state !== 'finished' || result.thrown)) this.#broken('it succeeded, unlike its task')
     this.#expectRecord()
+    this.target.job?.settled(this.#startRevision)
     this.#deps.world.countTurn(ran ? 'tasks succeeded' : 'jobs skipped')
   }
 
@@ -125,13 +148,14 @@ export class WatchedCall {
     const { world } = this.#deps
     const run = this.#run
     if (run === undefined) return this.gaveUp(error)
+    const isSettled = run.state === 'finished' && !this.#mayRepeat
     if (error instanceof JobNotRecordedError) this.#checkUnrecorded(run, error)
-    else if (run.state === 'finished') this.#expectRecord()
+    else if (isSettled) this.target.job?.settled(this.#startRevision)
     if (error === run.thrown) return world.countTurn('tasks threw')
     const saysRan = error instanceof JobNotRecordedError || (error instanceof LockLostError && !run.thrown)
     if (!saysRan || error.result !== (run.thrown ? undefined : run))
       return this.#broken(`its error hides what its task did: ${String(error)}`)
-    if (error instanceof TaskStoppedError && (!this.#isStopped || run.state === 'finished'))
+    if (error instanceof TaskStoppedError && (!this.#isStopped || isSettled))
       this.#broken('its task is wrongly reported as stopped')
     world.countTurn(error.name)
   }

@@ -16,7 +16,7 @@ interface FinishedRun {
   readonly at: number
 }
 
-/** Checks each change to a job's record against what its tasks really did. */
+/** Counts how often a job's work is done, and checks each change to its record against that. */
 export class WatchedJob {
   readonly id: string
   readonly recordKey: string
@@ -28,6 +28,10 @@ export class WatchedJob {
   #current: Version | undefined
   /** The last revision at which the job had a record; Infinity while it has one. */
   #doneUntil = 0
+  /** The revision at which its record last expired. */
+  #forgottenAt = 0
+  /** The time since which the application counts on the work not being repeated. */
+  #settledAt = Infinity
 
   constructor(world: WorldView, id: string) {
     this.#world = world
@@ -45,7 +49,21 @@ export class WatchedJob {
     return this.#doneUntil >= revision
   }
 
-  started(token: number): void {
+  /** True if it has had the same record ever since a revision. */
+  isDoneSince(revision: number): boolean {
+    return this.#doneUntil === Infinity && this.#current!.revision <= revision
+  }
+
+  /** A call from this revision has ended, with the work done and no reason to expect a repeat. */
+  settled(revision: number): void {
+    if (this.#forgottenAt <= revision) this.#settledAt = Math.min(this.#settledAt, this.#world.events.now)
+  }
+
+  started(token: number, calledAt: number): void {
+    if (calledAt > this.#settledAt)
+      this.#broken(
+        `it runs again with token ${token}, although its work was done ${this.#finished.size} time(s)`,
+      )
     const { value, revision = 0 } = this.#current ?? {}
     if (value !== undefined && revision < token)
       this.#broken(`it started with token ${token}, despite the value ${value} from revision ${revision}`)
@@ -82,6 +100,8 @@ export class WatchedJob {
     if (events.now < at + rememberMs / (1 + plan.clockDrift))
       this.#broken(`the value ${value} was deleted too early`)
     this.#doneUntil = revision - 1
+    this.#forgottenAt = revision
+    this.#settledAt = Infinity
     this.#world.countTurn('records expired')
   }
 
