@@ -1,10 +1,11 @@
+import { revisionAtPoint } from '../../src/client/times.ts'
 import { Level } from '../../src/kv/feature-level.ts'
 import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import { isApproximate, spanOf, STAMP_VALID_MS, type TimeSpan } from '../../src/wire/times.ts'
 import type { Settings } from './settings.ts'
 
-/** The error that the documentation allows for a time that is not approximate. */
+/** The documentation allows a read as of a time to include writes up to this much later, if it is flagged. */
 const TOLERANCE_MS = 2000
 
 interface Written {
@@ -87,7 +88,7 @@ export class TimeModel {
       isApproximate(span) && !recovered.some((revision) => spanOf([span], revision))
     const blurred = spans.slice(-spansPerPage * (exactPages - 2) - 2).find(isThinned)
     if (blurred !== undefined) this.#broken(`a recent span is approximate: ${JSON.stringify(blurred)}`)
-    if (!this.#hasSkew) for (const revision of dated) this.#checkPoint(machine, revision)
+    if (!this.#hasSkew) for (const revision of dated) this.#checkReadsAround(machine, revision)
     return spans.some(isThinned)
   }
 
@@ -95,19 +96,30 @@ export class TimeModel {
     return this.#plan.swarm?.hasSkew === true
   }
 
-  #checkPoint(machine: StateMachine, revision: number): void {
-    const atMs = this.#written.get(revision)!.atMs!
-    const { point } = machine.readTimes({ revisions: [], atMs })
-    const isRight =
-      point !== undefined &&
-      !point.isAmbiguous &&
-      point.revisionBefore < revision &&
-      (point.isApproximate || point.revision >= revision) &&
-      (this.#written.get(point.revision)?.atMs ?? 0) <= atMs + TOLERANCE_MS
-    if (!isRight)
-      this.#broken(
-        `revision ${revision} was written at ${atMs}, but that time leads to ${JSON.stringify(point)}`,
-      )
+  /** What `revisionAt` tells a user who noted the time just before a write, or at that very moment. */
+  #checkReadsAround(machine: StateMachine, revision: number): void {
+    const writtenMs = this.#written.get(revision)!.atMs!
+    const timeOf = (other: number): number => this.#written.get(other)?.atMs ?? -Infinity
+    for (const atMs of [writtenMs - 1, writtenMs]) {
+      const { point } = machine.readTimes({ revisions: [], atMs })
+      const isWritten = writtenMs <= atMs
+      const seen = point && revisionAtPoint(point)
+      const expect = (isRight: boolean, problem: string): void => {
+        if (!isRight)
+          this.#broken(
+            `revision ${revision} is from ${writtenMs}, and a read at ${atMs} ${problem}: ${JSON.stringify(seen)}`,
+          )
+      }
+      expect(seen !== undefined || !isWritten, 'is refused')
+      if (point === undefined || seen === undefined) continue
+      const admitsGaps = seen.revisionBefore === undefined ? seen.approximate : seen.incomplete === true
+      expect(!seen.ambiguous, 'is ambiguous')
+      expect(seen.approximate || timeOf(seen.revision) <= atMs, 'returns a later write as exact')
+      expect(timeOf(seen.revisionBefore ?? seen.revision) <= atMs, 'rolls back to a later write')
+      expect(timeOf(seen.revision) <= atMs + TOLERANCE_MS, 'is far too late')
+      expect(!isWritten || seen.revision >= revision || admitsGaps, 'silently lacks it')
+      expect(point.revisionBefore < revision, 'omits it from the changes since then')
+    }
   }
 
   #compare(revision: number, written: Written, span: TimeSpan | undefined, isRequired: boolean): void {

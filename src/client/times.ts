@@ -29,8 +29,15 @@ export interface RevisionTime {
 /** The store's revision at a time. */
 export interface RevisionAtTime {
   readonly revision: number
-  /** The changes around that time have approximate or unknown times, so the store may have been further ahead. */
+  /**
+   * The store may have been at another revision then. With `revisionBefore`, `revision` may include later writes.
+   * Without it, `revision` may lack earlier ones, whose times are approximate or unknown.
+   */
   readonly approximate: boolean
+  /** Set if `revision` may include writes from after that time: the last revision that was certainly before it. */
+  readonly revisionBefore?: number
+  /** Set along with `revisionBefore` if `revision` may also lack earlier writes, as on a standby that lags. */
+  readonly incomplete?: boolean
   /** A leader's clock was set back, so the time occurred more than once. This is the likeliest occurrence. */
   readonly ambiguous: boolean
 }
@@ -121,12 +128,17 @@ export function revisionAt(
   options: TimesOptions | undefined,
 ): Promise<RevisionAtTime> {
   return promiseOf('revisionAt', undefined, (resolve, reject) => {
-    const complete = (point: PointInTime): void =>
-      resolve({ revision: point.revision, approximate: point.isApproximate, ambiguous: point.isAmbiguous })
     new TimesCall(requests, checkOptions(options, OPTIONS))
       .pointAt(checkDate('the time', time), 'revision')
-      .then(complete, reject)
+      .then((point) => resolve(revisionAtPoint(point)), reject)
   })
+}
+
+/** @internal A time within a span selects all of it, although its writes can be on either side of that time. */
+export function revisionAtPoint(point: PointInTime): RevisionAtTime {
+  const { revision, revisionBefore, isApproximate: incomplete, isAmbiguous: ambiguous } = point
+  if (revisionBefore >= revision) return { revision, approximate: incomplete, ambiguous }
+  return { revision, approximate: true, ambiguous, revisionBefore, ...(incomplete && { incomplete }) }
 }
 
 /** @internal Surrounds a read with the lookups for its options `at` and `times`. */

@@ -6,15 +6,17 @@ const ZONE = /(?<zone>z|utc|(?<zoneHours>[+-](?:0\d|1[0-4]))(?::?(?<zoneMinutes>
 const TIME = new RegExp(`^(?:${DAY.source}[ t]?)?(?:${CLOCK.source})? ?${ZONE.source}?$`)
 /** The marks around an approximate time, which may have been pasted with it. */
 const APPROXIMATION = /^~|^about | \(up to \w+ earlier\)$/g
+/** A unit of an age that is spelled out. Its first letter is its symbol. */
+const UNIT_WORD = /(?<=\d ?)(?:second|sec|minute|min|hour|hr|day|week)s?(?![a-z])/g
 
 /**
- * Parses a human-friendly time into milliseconds since the epoch: an age (`5m`, `1h30m ago`), a time of day (`10:31`,
- * its most recent occurrence), or a date with an optional time (`yesterday 10:31`, `2026-12-24T10:31:05Z`). Defaults
- * to the local time zone. Throws RangeError.
+ * Parses a human-friendly time into milliseconds since the epoch: `now`, an age (`1h30m`, `2 hours ago`), a time of day
+ * (`10:31`, its most recent occurrence), or a date with an optional time (`yesterday 10:31`, `2026-12-24T10:31:05Z`).
+ * Defaults to the local time zone. Throws RangeError.
  */
 export function parseTime(text: string, nowMs = Date.now()): number {
   const normalized = text.trim().toLowerCase().replace(APPROXIMATION, '')
-  const ageMs = durationMs(normalized.replace(/ago$/, ''))
+  const ageMs = ageOf(normalized)
   if (ageMs !== undefined) {
     // Grafana and systemd read M as months. After hours, as in 1H30M, it can only be minutes.
     if (/^[^hH]*\d ?M(?![sSiI])/.test(text))
@@ -32,7 +34,7 @@ export function parseTime(text: string, nowMs = Date.now()): number {
   } = TIME.exec(normalized)?.groups ?? {}
   if (day === undefined && hour === undefined) {
     throw new RangeError(
-      "Expected an age such as 5m or 1h30m, or a time such as 10:31, 'yesterday 10:31', " +
+      "Expected an age such as 1h30m or '2 hours ago', or a time such as now, 10:31, 'yesterday 10:31', " +
         "'2026-12-24 10:31:05' or 2026-12-24T10:31Z.",
     )
   }
@@ -47,9 +49,20 @@ export function parseTime(text: string, nowMs = Date.now()): number {
     Number(hour ?? 0) * UNITS.h + Number(minute) * UNITS.m + Math.round(Number(second) * UNITS.s)
   const wallNow = nowMs + offsetAt(nowMs)
   const today = wallNow - (wallNow % UNITS.d)
+  if (day === undefined) {
+    // In the hour that repeats, a time can have passed although the clock now shows an earlier one.
+    const passed = instantsOf(today + clockMs, offsetAt).filter((ms) => ms <= nowMs)
+    if (passed.length === 1) return passed[0]!
+  }
   const isYesterday = day === undefined ? today + clockMs > wallNow : day === 'yesterday'
   const midnight = day?.includes('-') ? parseDay(day) : today - (isYesterday ? UNITS.d : 0)
   return instantOf(midnight + clockMs, offsetAt)
+}
+
+function ageOf(text: string): number | undefined {
+  if (text === 'now') return 0
+  const amounts = text.replace(/^an?\b/, '1').replace(/ago$/, '')
+  return durationMs(amounts.replace(UNIT_WORD, (word) => word[0]!))
 }
 
 function parseDay(day: string): number {
@@ -59,17 +72,23 @@ function parseDay(day: string): number {
   throw new RangeError(`${day} is not a valid date. Expected YYYY-MM-DD.`)
 }
 
-/**
- * Converts a wall-clock time to an instant. When daylight saving time starts there may be none, and when it ends
- * there may be two.
- */
+function offsetsAround(wallMs: number, offsetAt: (ms: number) => number): number[] {
+  return [...new Set([offsetAt(wallMs - UNITS.d), offsetAt(wallMs + UNITS.d)])]
+}
+
+/** When daylight saving time starts, a wall-clock time may have no instant, and when it ends, it may have two. */
+function instantsOf(wallMs: number, offsetAt: (ms: number) => number): number[] {
+  return offsetsAround(wallMs, offsetAt)
+    .map((offset) => wallMs - offset)
+    .filter((ms) => ms + offsetAt(ms) === wallMs)
+}
+
 function instantOf(wallMs: number, offsetAt: (ms: number) => number): number {
-  const offsets = [...new Set([offsetAt(wallMs - UNITS.d), offsetAt(wallMs + UNITS.d)])]
-  const matching = offsets.filter((offset) => offsetAt(wallMs - offset) === offset)
-  if (matching.length === 1) return wallMs - matching[0]!
+  const matching = instantsOf(wallMs, offsetAt)
+  if (matching.length === 1) return matching[0]!
   throw new RangeError(
     `This time ${matching.length === 0 ? 'was skipped' : 'occurred twice'} because of a clock change. ` +
-      `Add the time zone offset: ${offsets.map(formatOffset).join(' or ')}.`,
+      `Add the time zone offset: ${offsetsAround(wallMs, offsetAt).map(formatOffset).join(' or ')}.`,
   )
 }
 

@@ -99,7 +99,7 @@ describe('the times of revisions', () => {
     const runtime = systemRuntime()
     const clock = { ...runtime.clock, timeOfDay: () => START }
     await using behind = new BalsaClient({ endpoints: [node.clientAddress] }, { ...runtime, clock })
-    assert.deepEqual(await behind.revisionAt(minute(2)), {
+    assert.deepEqual(await behind.revisionAt(minute(2.5)), {
       revision: 3,
       approximate: false,
       ambiguous: false,

@@ -39,6 +39,18 @@ export const TIMES: readonly Mutant[] = [
     caughtBy: swarm('no archive', 'no access-control'),
   },
   {
+    name: 'times-later-write-is-exact',
+    mistake: 'A read as of a time includes later writes, and is not flagged',
+    edits: [
+      {
+        file: 'src/client/times.ts',
+        find: `if (revisionBefore >= revision)`,
+        replace: `if (revisionBefore >= 0)`,
+      },
+    ],
+    caughtBy: swarm(),
+  },
+  {
     name: 'times-of-arrival',
     mistake: 'A standby dates its source’s changes with its own stamps',
     edits: [

@@ -1,5 +1,7 @@
 import { InvalidArgumentError, Option } from 'commander'
-import { parseTime as parse } from '../../config/times.ts'
+import { formatTime, parseTime as parse } from '../../config/times.ts'
+import type { CliContext } from '../context.ts'
+import { warn } from '../mistakes.ts'
 
 export { formatTime } from '../../config/times.ts'
 
@@ -12,10 +14,27 @@ export function parseTime(text: string, nowMs = Date.now()): number {
   }
 }
 
-/** An option that takes a time. Its value is in milliseconds since the epoch. */
-export function timeOption(flags: string, description: string): Option {
+/**
+ * An option that takes a time. Its value is in milliseconds since the epoch.
+ *
+ * @param nowMs shared by the two ends of an interval, so that equal ages give equal times
+ */
+export function timeOption(flags: string, description: string, nowMs?: number): Option {
   return new Option(
     flags,
-    `${description}, such as 5m (ago), 10:31, '2026-12-24 10:31' or 2026-12-24T10:31Z`,
-  ).argParser((text) => parseTime(text))
+    `${description}, such as now, 5m, '2 hours ago', 10:31, '2026-12-24 10:31' or 2026-12-24T10:31Z`,
+  ).argParser((text) => parseTime(text, nowMs))
+}
+
+/** `--since DATE --until DATE` looks like a whole day. */
+export async function warnOfEqualTimes(
+  { since, until }: { readonly since?: number; readonly until?: number },
+  context: CliContext,
+): Promise<void> {
+  if (since === undefined || since !== until) return
+  await warn(
+    context,
+    `the interval is empty: --since and --until are both ${formatTime(since)}. ` +
+      'A date means the start of that day, so for a whole day, pass the next date to --until',
+  )
 }

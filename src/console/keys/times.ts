@@ -26,5 +26,11 @@ export function periodSince(machine: StateMachine, atMs: number | undefined): Ch
     point?.revisionBefore ?? (spans.length > 0 || until === EMPTY_REVISION ? EMPTY_REVISION : undefined)
   if (before === undefined) return { missing: 'unknown', earliestMs }
   if (before < compactedRevision) return { missing: 'compacted', earliestMs }
-  return { from: before + 1, until, isApproximate: point?.isApproximate, isAmbiguous: point?.isAmbiguous }
+  return {
+    from: before + 1,
+    until,
+    isApproximate: point?.isApproximate,
+    isAmbiguous: point?.isAmbiguous,
+    ...(point && point.revision > before && { lastUncertain: point.revision }),
+  }
 }

@@ -37,6 +37,8 @@ export interface ChangePeriod {
   readonly until: number
   readonly isApproximate?: boolean | undefined
   readonly isAmbiguous?: boolean | undefined
+  /** Set if the revisions from `from` to this one may have been written on either side of the time. */
+  readonly lastUncertain?: number | undefined
 }
 
 /** The reason that the changes since a time cannot be listed, and the earliest time for which they can. */

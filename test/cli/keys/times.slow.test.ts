@@ -66,7 +66,9 @@ describe('the times of changes on the command line', () => {
         ['90s', 'v3'],
       ] as const) {
         const { text, errors } = await run('get', ...keys, '--raw', '--at', time)
-        assert.deepEqual([text, errors], [value, ''])
+        assert.equal(text, value)
+        // A shown time is the start of a span, so the write itself may be later.
+        assert.match(errors, time === '90s' ? /^$/ : /^.*may include writes later.*\n$/)
       }
       const json = new RegExp(`"created":"${timeOf(2)}".*"modified":"${timeOf(4)}"`)
       assert.match((await run('get', ...keys, '--json')).text, json)
@@ -82,7 +84,7 @@ describe('the times of changes on the command line', () => {
   it('come with a warning if two changes of the key share one', async () => {
     const { text, errors } = await run('get', 'b', '--at', timeOf(5))
     assert.equal(text, 'second\n')
-    assert.match(errors, /more than once.*--revision 5/)
+    assert.match(errors, /may include writes later.*--revision 4/)
   })
 
   it('are refused outside the history, with one that works and without leaving a file', async () => {
@@ -161,11 +163,20 @@ describe('a time', () => {
   it('comes with warnings if it does not determine the revision', async () => {
     const world = fakeWorld({
       methods: {
-        revisionAt: async () => ({ revision: 7, approximate: true, ambiguous: true }),
+        revisionAt: async () => ({
+          revision: 7,
+          approximate: true,
+          ambiguous: true,
+          revisionBefore: 5,
+          incomplete: true,
+        }),
         read: async () => ({ revision: 7, entries: [entry('a', '1'), entry('b', '2')] }),
       },
     })
     assert.equal(await world.run('get', 'a', 'b', '--at', '5m'), 0)
-    assert.match(world.stderr.text, /set back; reading revision 7\n.*approximate; reading revision 7/)
+    assert.match(
+      world.stderr.text,
+      /set back; reading revision 7\n.*approximate; reading revision 7.*\n.*--revision 5/,
+    )
   })
 })

@@ -19,7 +19,8 @@ import { globalOptions } from '../../global-options.ts'
 import { type IdentityFlag, identityOption, readIdentities } from '../../backup/key-files.ts'
 import { showProgress } from '../../output/progress.ts'
 import { interruptible } from '../../signals.ts'
-import { formatTime, timeOption } from '../../input/times.ts'
+import { formatTime, timeOption, warnOfEqualTimes } from '../../input/times.ts'
+import { warn } from '../../mistakes.ts'
 import { display, jsonEntry, jsonKey } from '../../input/values.ts'
 import { type Call, withClient } from '../../with-client.ts'
 
@@ -57,10 +58,11 @@ export function addArchiveReadCommands(group: Command, invocation: Invocation): 
       )
       .addOption(identityOption())
 
+  const nowMs = Date.now()
   add('log', 'show who changed or deleted which keys, and when')
     .argument('[prefix]', 'key prefix, such as jobs/ (default: all keys)')
-    .addOption(timeOption('--since <time>', 'show only changes since this time'))
-    .addOption(timeOption('--until <time>', 'show only changes until this time'))
+    .addOption(timeOption('--since <time>', 'show only changes since this time', nowMs))
+    .addOption(timeOption('--until <time>', 'show only changes until this time', nowMs))
     .option('--deleted', 'show only deletions')
     .action((prefix: string | undefined, flags: LogFlags, command: Command) =>
       withArchive(command, invocation, (readContext) => log(readContext, Buffer.from(prefix ?? ''), flags)),
@@ -150,6 +152,9 @@ async function log(
   const { stdout, stderr } = context
   if (since > until)
     throw new UsageError(`--since ${formatTime(since)} is after --until ${formatTime(until)}`)
+  await warnOfEqualTimes(flags, context)
+  if (since > Math.max(Date.now(), timeline.end.timeMs))
+    await warn(context, `the interval is empty: --since ${formatTime(since)} is in the future`)
   for (const { first, last } of await timeline.gaps())
     await write(stderr, `balsa: the archive is missing revisions ${first} to ${last}\n`)
   let count = 0

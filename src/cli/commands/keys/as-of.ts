@@ -1,11 +1,11 @@
 import type { Command } from 'commander'
 import { levelHeldError } from '../../../client/refusals.ts'
-import { TIMES_LEVEL } from '../../../client/times.ts'
+import { type RevisionAtTime, TIMES_LEVEL } from '../../../client/times.ts'
 import { CompactedError } from '../../../errors.ts'
-import { write } from '../../context.ts'
 import { callOptions } from '../../global-options.ts'
 import { parseRevision } from '../../input/option-values.ts'
 import { formatTime, timeOption } from '../../input/times.ts'
+import { warn } from '../../mistakes.ts'
 import type { Call } from '../../with-client.ts'
 
 /** The options that make a command read an earlier state. */
@@ -21,39 +21,46 @@ export function addAsOfOptions(command: Command): Command {
     .addOption(timeOption('--at <time>', 'read the keys as of this time').conflicts('revision'))
 }
 
-/** Returns the read option for the flags. Warns if a time does not determine the revision. */
-export async function asOf({ at, revision }: AsOfFlags, call: Call): Promise<{ revision?: number }> {
-  if (at === undefined) return revision === undefined ? {} : { revision }
+/** The state that the flags select. */
+export interface AsOf {
+  readonly readOptions: { readonly revision?: number }
+  /** For `--json`, if a time does not determine the revision. */
+  readonly uncertainty?: { readonly approximate: true; readonly revisionBefore: number | undefined }
+}
+
+/** Warns if a time does not determine the revision. */
+export async function asOf({ at, revision }: AsOfFlags, call: Call): Promise<AsOf> {
+  if (at === undefined) return { readOptions: revision === undefined ? {} : { revision } }
+  const { context } = call.invocation
   const point = await call.client
     .revisionAt(new Date(at), callOptions(call.options))
     .catch((error: unknown) => rethrowWithHeldLevel(error, call))
+  const { approximate, revisionBefore } = point
   const choice = `reading revision ${point.revision}`
   if (point.ambiguous)
     await warn(
-      call,
+      context,
       `${formatTime(at)} occurred more than once, because a leader's clock was set back; ${choice}`,
     )
-  if (point.approximate)
-    await warn(call, `the times around ${formatTime(at)} are approximate; ${choice}, which may be too early`)
-  return { revision: point.revision }
+  if (mayBeTooEarly(point))
+    await warn(
+      context,
+      `the times around ${formatTime(at)} are approximate; ${choice}, which may be too early`,
+    )
+  if (revisionBefore !== undefined)
+    await warn(
+      context,
+      `${choice}, which may include writes later than ${formatTime(at)}. ` +
+        `For the state before them, use --revision ${revisionBefore}`,
+    )
+  return {
+    readOptions: { revision: point.revision },
+    ...(approximate && { uncertainty: { approximate, revisionBefore } }),
+  }
 }
 
-/** Changes in quick succession share a time, which therefore selects only the last of them. */
-export async function warnOfSharedTime(
-  key: Uint8Array,
-  at: number,
-  revision: number,
-  call: Call,
-): Promise<void> {
-  const options = { ...callOptions(call.options), revision, limit: 2, keysOnly: true, times: true }
-  const [last, previous] = await call.client.history(key, options).toArray()
-  if (last?.time === undefined || at > last.time.latest.getTime()) return
-  if (previous?.time?.date.getTime() !== last.time.date.getTime()) return
-  await warn(
-    call,
-    `the key changed more than once at this time; showing revision ${last.revision}. ` +
-      `For the change before it, use --revision ${previous.revision}`,
-  )
+export function mayBeTooEarly({ approximate, revisionBefore, incomplete = false }: RevisionAtTime): boolean {
+  return revisionBefore === undefined ? approximate : incomplete
 }
 
 /** If the cluster has no times because nodes hold its feature level, throws the error that names them instead. */
@@ -65,8 +72,4 @@ export async function rethrowWithHeldLevel(error: unknown, { client }: Call): Pr
     Math.max(featureLevel ?? 0, maxFeatureLevel) < TIMES_LEVEL ? id : [],
   )
   throw holders.length > 0 ? levelHeldError(TIMES_LEVEL, holders) : error
-}
-
-function warn({ invocation }: Call, message: string): Promise<void> {
-  return write(invocation.context.stderr, `balsa: warning: ${message}\n`)
 }

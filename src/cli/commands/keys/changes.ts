@@ -1,10 +1,11 @@
 import { type Command, Option } from 'commander'
 import type { Change } from '../../../client/results.ts'
+import type { RevisionAtTime } from '../../../client/times.ts'
 import { CompactedError } from '../../../errors.ts'
 import { type Invocation, print, write } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { parseRevision } from '../../input/option-values.ts'
-import { formatTime, timeOption } from '../../input/times.ts'
+import { formatTime, timeOption, warnOfEqualTimes } from '../../input/times.ts'
 import {
   addNotationOptions,
   decode,
@@ -21,7 +22,7 @@ import { countKeys, nameKeys } from '../../output/key-names.ts'
 import { formatRevisionTime, jsonRevisionTime } from '../../output/revision-times.ts'
 import { type Call, withClient } from '../../with-client.ts'
 import { UndoPlan } from './undo-plan.ts'
-import { rethrowWithHeldLevel } from './as-of.ts'
+import { mayBeTooEarly, rethrowWithHeldLevel } from './as-of.ts'
 
 interface ChangesFlags extends NotationFlags {
   readonly since?: number
@@ -33,14 +34,19 @@ interface ChangesFlags extends NotationFlags {
 
 /** `balsa changes PREFIX`: prints the past changes under a prefix, or their inverse. */
 export function addChanges(program: Command, invocation: Invocation): void {
+  const nowMs = Date.now()
   const command = program
     .command('changes')
     .description(
       'show what changed under a prefix; prints a tab-separated time, revision, key, old and new value per line',
     )
     .argument('[prefix]', 'key prefix, such as config/ (default: all keys)')
-    .addOption(timeOption('--since <time>', 'show the changes since this time').conflicts('fromRevision'))
-    .addOption(timeOption('--until <time>', 'show only changes until this time').conflicts('toRevision'))
+    .addOption(
+      timeOption('--since <time>', 'show the changes since this time', nowMs).conflicts('fromRevision'),
+    )
+    .addOption(
+      timeOption('--until <time>', 'show only changes until this time', nowMs).conflicts('toRevision'),
+    )
     .addOption(
       new Option('--from-revision <revision>', 'start with the changes at this revision').argParser(
         parseRevision,
@@ -71,8 +77,8 @@ export function addChanges(program: Command, invocation: Invocation): void {
         { prefix },
         { since, until, fromRevision, toRevision, timeoutMs, signal },
       )
-      for (const time of [since, until]) if (time !== undefined) await warnIfInexact(time, call)
-      const hasChanges = await (flags.undo ? printUndo : printChanges)(changes, flags, call).catch(
+      const checked = withIntervalWarnings(changes, flags, call)
+      const hasChanges = await (flags.undo ? printUndo : printChanges)(checked, flags, call).catch(
         (error: unknown) => rethrowWithHeldLevel(error, call),
       )
       if (!hasChanges && !call.options.json)
@@ -82,21 +88,64 @@ export function addChanges(program: Command, invocation: Invocation): void {
   })
 }
 
-async function warnIfInexact(time: Date, { client, options, invocation }: Call): Promise<void> {
+/** Passes the changes on, and warns if the interval is empty, or if some of them may be outside its times. */
+async function* withIntervalWarnings(
+  changes: AsyncIterable<Change>,
+  flags: ChangesFlags,
+  call: Call,
+): AsyncGenerator<Change> {
+  const { context } = call.invocation
+  const { since, until, fromRevision, toRevision } = flags
+  await warnOfEqualTimes(flags, context)
+  const [start, end] = [await lookUp(since, call), await lookUp(until, call)]
+  if (start && toRevision !== undefined && toRevision <= lastBefore(start))
+    await warn(context, `the interval is empty: revision ${toRevision} is older than --since`)
+  if (end && fromRevision !== undefined && fromRevision > end.revision)
+    await warn(context, `the interval is empty: --until ends before revision ${fromRevision}`)
+  let last: Change | undefined
+  for await (const change of changes) {
+    if (last === undefined && since !== undefined && (change.time?.date.getTime() ?? 0) < since)
+      await warn(
+        context,
+        `the first changes, from revision ${change.revision} on, may be older than --since; --from-revision is exact`,
+      )
+    last = change
+    yield change
+  }
+  if (end && last && last.revision > lastBefore(end))
+    await warn(
+      context,
+      `the last changes, up to revision ${last.revision}, may be later than --until. ` +
+        `To end before them, use --to-revision ${lastBefore(end)}`,
+    )
+}
+
+function lastBefore({ revision, revisionBefore = revision }: RevisionAtTime): number {
+  return revisionBefore
+}
+
+/** Finds the revision at one end of the interval, and warns if the times there are unreliable. */
+async function lookUp(
+  atMs: number | undefined,
+  { client, options, invocation }: Call,
+): Promise<RevisionAtTime | undefined> {
+  if (atMs === undefined) return undefined
   const { timeoutMs, signal } = options
   try {
-    const { revision, ambiguous, approximate } = await client.revisionAt(time, { timeoutMs, signal })
-    if (!ambiguous && !approximate) return
-    const problem = ambiguous
+    const point = await client.revisionAt(new Date(atMs), { timeoutMs, signal })
+    if (!point.ambiguous && !mayBeTooEarly(point)) return point
+    const problem = point.ambiguous
       ? 'occurred more than once, because a clock was set back'
       : 'is in a period without exact times'
     await warn(
       invocation.context,
-      `${formatTime(time.getTime())} ${problem}; check the changes around revision ${revision}`,
+      `${formatTime(atMs)} ${problem}; check the changes around revision ${point.revision}`,
     )
+    return point
   } catch (error) {
     // Listing the changes fails too, unless none can be missing.
-    if (!(error instanceof CompactedError)) throw error
+    if (error instanceof CompactedError) return undefined
+    throw error
   }
 }
 
@@ -146,16 +195,6 @@ async function printUndo(changes: AsyncIterable<Change>, flags: ChangesFlags, ca
     plan.add(change)
   }
   if (first === undefined || last === undefined) return false
-  if (flags.since !== undefined && (first.time?.date.getTime() ?? 0) < flags.since)
-    await warn(
-      context,
-      `the first changes, from revision ${first.revision} on, may be older than --since; --from-revision is exact`,
-    )
-  if (flags.until !== undefined && (last.time?.latest.getTime() ?? Infinity) > flags.until)
-    await warn(
-      context,
-      `the last changes, up to revision ${last.revision}, may be newer than --until; --to-revision is exact`,
-    )
   const leased = plan.leasedKeys()
   if (leased.length > 0)
     await warn(

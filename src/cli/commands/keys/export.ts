@@ -28,7 +28,7 @@ export function addExport(program: Command, invocation: Invocation): void {
     async (prefix: string, name: string, { force = false, ...flags }: ExportFlags) => {
       await withClient(command, invocation, async (call) => {
         const { signal = new AbortController().signal } = call.options
-        const readOptions = { ...callOptions(call.options), ...(await asOf(flags, call)) }
+        const readOptions = { ...callOptions(call.options), ...(await asOf(flags, call)).readOptions }
         const target = await openBackupTarget(name, invocation.context, { force, signal })
         const keys = await exportTo(target, prefix, readOptions, call)
         await write(invocation.context.stderr, `exported ${keys} ${keys === 1 ? 'key' : 'keys'}\n`)

@@ -28,7 +28,7 @@ import {
   jsonRevisionTime,
   LONG_HELP,
 } from '../../output/revision-times.ts'
-import { addAsOfOptions, asOf, type AsOfFlags, warnOfSharedTime } from './as-of.ts'
+import { addAsOfOptions, asOf, type AsOf, type AsOfFlags } from './as-of.ts'
 
 const TAB = Buffer.from('\t')
 const NEWLINE = Buffer.from('\n')
@@ -82,13 +82,12 @@ export function addGet(program: Command, invocation: Invocation): void {
     const requestedKeys = keys.map((key) => decode(key, notation))
     await withClient(command, invocation, async (call) => {
       const { client, options } = call
-      const { revision, entries } = await client.read(requestedKeys, await readOptions(flags, call))
-      if (flags.at !== undefined && keys.length === 1)
-        await warnOfSharedTime(requestedKeys[0]!, flags.at, revision, call)
+      const state = await asOf(flags, call)
+      const { revision, entries } = await client.read(requestedKeys, readOptions(state, flags, call))
       const { stdout } = invocation.context
       if (options.json) {
         const formatted = await asJson(entries, notation, call)
-        await print(stdout, `${JSON.stringify({ revision, entries: formatted })}\n`)
+        await print(stdout, `${JSON.stringify({ revision, ...state.uncertainty, entries: formatted })}\n`)
       } else {
         await print(stdout, await asLines(entries, flags, call, keys.length > 1))
       }
@@ -100,9 +99,9 @@ export function addGet(program: Command, invocation: Invocation): void {
   })
 }
 
-async function readOptions(flags: GetOptions, call: Call): Promise<ReadOptions> {
+function readOptions(state: AsOf, flags: GetOptions, call: Call): ReadOptions {
   const times = flags.long === true || call.options.json
-  return { ...callOptions(call.options), ...(await asOf(flags, call)), ...(times && WITH_TIMES) }
+  return { ...callOptions(call.options), ...state.readOptions, ...(times && WITH_TIMES) }
 }
 
 /** Prints entries as they arrive, so that the range does not have to fit in memory. */
@@ -117,14 +116,17 @@ async function printRange(
     const { client, options } = call
     const { stdout } = invocation.context
     const { limit } = flags
+    const state = await asOf(flags, call)
     const found = client.scan(
       { prefix: decode(prefix, notation) },
-      { ...(await readOptions(flags, call)), ...(limit && { limit }) },
+      { ...readOptions(state, flags, call), ...(limit && { limit }) },
     )
+    const jsonStart = (): string =>
+      `${JSON.stringify({ revision: found.revision, ...state.uncertainty }).slice(0, -1)},"entries":[`
     let count = 0
     for await (const entries of inBatches(found)) {
       if (options.json) {
-        const start = count === 0 ? `{"revision":${found.revision},"entries":[` : ','
+        const start = count === 0 ? jsonStart() : ','
         const formatted = await asJson(entries, notation, call)
         await print(stdout, start + formatted.map((entry) => JSON.stringify(entry)).join(','))
       } else {
@@ -132,8 +134,7 @@ async function printRange(
       }
       count += entries.length
     }
-    if (options.json)
-      await print(stdout, count === 0 ? `{"revision":${found.revision},"entries":[]}\n` : ']}\n')
+    if (options.json) await print(stdout, count === 0 ? `${jsonStart()}]}\n` : ']}\n')
     return ExitCode.Ok
   })
 }

@@ -15,7 +15,16 @@ const KNOWN_FIELDS: Readonly<Record<RecordFormat, readonly string[]>> = {
 }
 
 /** `etcdctl get -w json` and `balsa get --json` wrap their records in an object with these fields. */
-const ENVELOPE_FIELDS = ['header', 'kvs', 'more', 'count', 'revision', 'entries']
+const ENVELOPE_FIELDS = [
+  'header',
+  'kvs',
+  'more',
+  'count',
+  'revision',
+  'approximate',
+  'revisionBefore',
+  'entries',
+]
 
 /** Maximum number of characters before the first record. */
 const MAX_ENVELOPE_HEAD = 4096

@@ -89,6 +89,12 @@ function Period(query: Query) {
       {period.isApproximate && (
         <p class="notice warn">Times around then are approximate, so some earlier changes may be included.</p>
       )}
+      {period.lastUncertain !== undefined && (
+        <p class="notice warn">
+          Changes up to revision {period.lastUncertain} may be from just before that time. Check them before
+          you undo them.
+        </p>
+      )}
       {period.isAmbiguous && (
         <p class="notice warn">
           A leader's clock was set back, so this time occurred more than once. This is the likeliest

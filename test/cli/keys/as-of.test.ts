@@ -1,0 +1,108 @@
+import assert from 'node:assert/strict'
+import { after, before, describe, it, mock } from 'node:test'
+import { BalsaClient } from '../../../src/index.ts'
+import { callConsole } from '../../support/console.ts'
+import { allFeatures, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
+import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { until } from '../../support/until.ts'
+import { balsa } from '../support/balsa.ts'
+
+const START = Date.now()
+const second = (count: number): Date => new Date(START + count * 1000)
+
+describe('all readers of the past, at the same times', () => {
+  const archive = temporaryDirectory()
+  let node: LiveNode
+  let client: BalsaClient
+  async function run(line: string, ...more: string[]) {
+    const result = await balsa(
+      '--endpoints',
+      node.clientAddress,
+      '--timeout',
+      '30s',
+      ...line.split(' '),
+      ...more,
+    )
+    assert.equal(result.exitCode, 0, result.errors)
+    return result
+  }
+  const readers = [
+    'get k --at',
+    'get --prefix k --at',
+    'export k - --at',
+    'changes k --from-revision 2 --until',
+  ]
+
+  before(async () => {
+    let now = second(0)
+    mock.method(Date, 'now', () => now.getTime())
+    await allFeatures([(node = await startLiveNode())])
+    client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 30_000 })
+    await run('archive start --archive-lag 100ms', archive)
+    await until('the base', async () => Boolean((await client.status()).nodes[0]!.archive?.baseAtMs))
+    for (const [seconds, key, value] of [
+      [10, 'k', 'good'],
+      [20, 'other', ''],
+      [21, 'k', 'bad'],
+    ] as const) {
+      now = second(seconds)
+      await client.put(key, value)
+    }
+    now = second(30)
+  })
+  after(async () => {
+    mock.restoreAll()
+    await client.close()
+    await node.stop()
+  })
+
+  it('agree, without a warning, if no write is near', async () => {
+    assert.deepEqual(await client.revisionAt(second(15)), {
+      revision: 2,
+      approximate: false,
+      ambiguous: false,
+    })
+    for (const reader of [...readers, 'archive get k --at']) {
+      const { text, errors } = await run(reader, '15 seconds ago')
+      assert.match(text, /good/, reader)
+      assert.doesNotMatch(text + errors, /bad|warning/, reader)
+      assert.match((await run(reader, 'now')).text, /bad/, reader)
+    }
+  })
+
+  it('name the revision before the writes that may be later, or leave those out', async () => {
+    const at = second(20.5)
+    const { revision, ...flags } = await client.revisionAt(at)
+    assert.deepEqual(flags, { approximate: true, ambiguous: false, revisionBefore: 2 })
+    for (const reader of [
+      ...readers.slice(0, -1),
+      'changes --since 1h --until',
+      'changes --undo --since 1h --until',
+    ])
+      assert.match((await run(reader, at.toJSON())).errors, /warning: .*later than.*-revision 2\n/, reader)
+    for (const reader of readers.slice(0, 2)) {
+      const { text } = await run(reader, at.toJSON(), '--json')
+      assert.ok(
+        text.startsWith(`{"revision":${revision},"approximate":true,"revisionBefore":2,"entries":[{`),
+        text,
+      )
+    }
+    assert.match((await run('archive get k --at', at.toJSON())).text, /good/)
+    assert.match((await run('changes --since', at.toJSON())).errors, /revision 3 on, may be older/)
+    const period = await callConsole(node.clientAddress, 'changePeriod', { sinceMs: at.getTime() })
+    assert.equal('from' in period && period.lastUncertain, revision)
+  })
+
+  it('warn about an empty interval', async () => {
+    for (const line of [
+      'changes --since today --until today',
+      'changes --until 5s --since 5s --undo --json',
+      'changes --since 5s --to-revision 2',
+      'changes --from-revision 4 --until 15s',
+      'archive log --since today --until today',
+      'archive log --since 2999-01-01',
+    ])
+      assert.match((await run(line)).errors, /warning: the interval is empty/, line)
+    assert.doesNotMatch((await run('changes --since 5s --until now')).errors, /warning/)
+  })
+})
