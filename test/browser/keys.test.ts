@@ -101,6 +101,29 @@ describe('the Keys page', { skip: NO_BROWSER }, () => {
     assert.equal((await client.get('pool'))?.text(), '{"size":1,"idle":5}')
   })
 
+  it('warns before a copy or a restore makes a key permanent, and offers a TTL', async () => {
+    await client.put('visits/1', 'here', { ttlMs: 3_600_000 })
+    await using tab = await open('prefix=visits/&key=visits/1')
+    const { page } = tab
+    await press(page, 'Copy all…')
+    await see(page, 'The copies never expire.')
+    await page.getByLabel('New prefix').fill('stays/')
+    await page.getByLabel('Keep TTLs').check()
+    assert.equal(await region(page, 'command'), 'balsa copy --keep-ttl visits/ stays/')
+    await press(page, 'Copy 1 key')
+    await see(page, 'Copied 1 key.')
+    const { lease, modRevision } = (await client.get('visits/1'))!
+    assert.equal((await client.get('stays/1'))?.lease, lease)
+    await client.delete('visits/1')
+    await follow(page, 'History')
+    await press(page, `Restore rev ${modRevision}…`)
+    await see(page, 'It will never expire')
+    await page.getByLabel('TTL (optional)').fill('1h')
+    await press(page, 'Save')
+    await see(page, 'Saved at revision')
+    assert.ok((await client.get('visits/1'))?.lease)
+  })
+
   it('edits minified JSON indented, and saves it minified unless told otherwise', async () => {
     await client.put('limits', '{"id":12345678901234567890,"on":true}')
     await using tab = await open('key=limits')

@@ -239,7 +239,7 @@ describe('balsa cas', () => {
     it(`accepts ${args.join(' ')}`, async () => {
       const world = fakeWorld(succeeding)
       assert.equal(await world.run(...args), 0)
-      assert.deepEqual(world.calls, [['cas', 'k', condition, 'new', DEFAULTS]])
+      assert.deepEqual(world.calls, [['cas', 'k', condition, 'new', { ...DEFAULTS, previous: true }]])
       assert.equal(world.stdout.text, 'OK (revision 8)\n')
     })
   }

@@ -33,7 +33,7 @@ const methods: FakeMethods = {
   changeRights: () => Promise.resolve(),
 }
 
-/** Runs a command with its input both in a file and on standard input. Returns its client calls, or its error. */
+/** Runs a command with its input both in a file and on standard input. Returns its writes, or its error. */
 async function both(
   content: string | Uint8Array,
   ...command: string[]
@@ -48,7 +48,7 @@ async function both(
       const code = await world.run(...command, source)
       const errors = world.stderr.text.replaceAll(file, 'standard input')
       return [
-        world.calls.map(([name, given]) => [name, given]),
+        world.calls.filter(([name]) => name !== 'scan').map(([name, given]) => [name, given]),
         code === 0 ? '' : `${code} ${errors}`,
       ] as const
     }),

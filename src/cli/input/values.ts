@@ -55,7 +55,7 @@ export function display(bytes: Uint8Array, notation: Notation): string {
   return notation === 'utf8' && !isUtf8(bytes) ? `0x${encode(bytes, 'hex')}` : encode(bytes, notation)
 }
 
-interface PrintableEntry extends Pick<Entry, 'createRevision' | 'modRevision' | 'version'> {
+export interface PrintableEntry extends Pick<Entry, 'createRevision' | 'modRevision' | 'version'> {
   readonly key: Uint8Array
   readonly value: Uint8Array
 }

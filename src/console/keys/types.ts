@@ -178,8 +178,10 @@ export interface KeysApi {
   /** Deletes nothing if keys were added since they were counted at `revision`. */
   deleteTree(request: { prefix: Bytes; revision: number }): { succeeded: boolean; deleted: number }
   /** Copies one batch of keys as of `revision`. `from` is empty on the first call, and then the previous `next`. */
-  copyTree(request: { prefix: Bytes; to: Bytes; revision: number; from: Bytes }): {
+  copyTree(request: { prefix: Bytes; to: Bytes; revision: number; from: Bytes; keepTtl?: boolean }): {
     copied: number
+    /** The number of copies that lack the lease of their source, unless it is 0. */
+    madePermanent?: number | undefined
     next?: Bytes | undefined
   }
 }

@@ -1,9 +1,9 @@
-import { InvalidArgumentError } from '../../errors.ts'
+import { BalsaError, InvalidArgumentError } from '../../errors.ts'
 import { rangeOf } from '../../kv/access/permissions.ts'
 import { MAX_COMPARED_KEYS } from '../../kv/transactions.ts'
 import { keyAfter } from '../../wire/range.ts'
 import { keyString, stepResultsOf } from '../../wire/transaction.ts'
-import type { Condition, Put, Step } from '../../wire/types.ts'
+import type { Condition, KeyEntry, Put, Step } from '../../wire/types.ts'
 import type { ConsoleCaller, ConsoleDeps, Methods } from '../method.ts'
 import { parseBytes, parseKey, keyValueOf, parseRevision, parseTtl, parseValue } from './fields.ts'
 import { ConsoleStore, prefixRange } from './store.ts'
@@ -13,7 +13,7 @@ import type { WriteResult } from './types.ts'
 const COPY_BATCH_KEYS = 2500
 
 /** The size of a put in a request or response, in bytes, excluding its key and value. */
-const PUT_OVERHEAD = 32
+const PUT_OVERHEAD = 48
 
 /** Returns the methods that modify keys. Each applies only if the keys have not changed since the user saw them. */
 export function keyWriteMethods({
@@ -43,6 +43,40 @@ export function keyWriteMethods({
     const { succeeded, revision } = await transact(caller, [isUnchanged], [step])
     if (succeeded) return { succeeded, revision }
     return { succeeded, revision, current: keyValueOf((await store.range(caller, range)).entries[0]) }
+  }
+
+  async function liveLeases(caller: ConsoleCaller, entries: readonly KeyEntry[]): Promise<Set<bigint>> {
+    const leases = [...new Set(entries.map(({ lease }) => lease))].filter((id) => id !== 0n)
+    if (leases.length === 0) return new Set()
+    const { rest } = await store.read(caller, { leases: { leases, renew: false, keys: false } })
+    return new Set(leases.filter((_, i) => rest?.leases?.[i]?.ttlMs))
+  }
+
+  /** Writes sorted entries to an empty range, and returns their number. Omits those whose lease is kept but has ended. */
+  async function create(
+    caller: ConsoleCaller,
+    entries: readonly KeyEntry[],
+    keepTtl: boolean,
+  ): Promise<number> {
+    const target = { from: entries[0]!.key, to: keyAfter(entries.at(-1)!.key) }
+    const live = keepTtl ? await liveLeases(caller, entries) : undefined
+    const puts = entries
+      .filter(({ lease }) => lease === 0n || live === undefined || live.has(lease))
+      .map(({ key, value, lease }): Put => ({ key, value, ...(keepTtl && lease !== 0n && { lease }) }))
+    try {
+      const { succeeded } = await transact(
+        caller,
+        [{ ...target, subject: 'version', comparison: 'equal', with: 0 }],
+        puts.map((put) => ({ type: 'put', ...put, previous: false })),
+      )
+      if (succeeded) return puts.length
+    } catch (error) {
+      // Each retry has at least one lease fewer.
+      if (error instanceof BalsaError && error.reason === 'LEASE_NOT_FOUND')
+        return create(caller, entries, keepTtl)
+      throw error
+    }
+    throw prefixInUseError()
   }
 
   return {
@@ -110,6 +144,8 @@ export function keyWriteMethods({
         parseBytes(request, 'from'),
       ]
       const revision = parseRevision(request, 'revision', 1)
+      const { keepTtl = false } = request
+      if (typeof keepTtl !== 'boolean') throw new InvalidArgumentError('"keepTtl" must be true or false')
       const isInTree = (key: Buffer): boolean => key.subarray(0, prefix.length).equals(prefix)
       if (isInTree(to)) throw new InvalidArgumentError('the new prefix must not start with the old prefix')
       if (from.length === 0) {
@@ -119,25 +155,22 @@ export function keyWriteMethods({
 
       const rest = { ...prefixRange(prefix), ...(from.length > 0 && { from }), limit: COPY_BATCH_KEYS }
       const { entries, more } = await store.range(caller, rest, revision)
-      const puts: Put[] = []
+      const puts: KeyEntry[] = []
       let remainingBytes = config.maxRequestBytes / 2
-      for (const { key, value } of entries) {
+      for (const entry of entries) {
+        const { key, value } = entry
         remainingBytes -= to.length + key.length + value.length + PUT_OVERHEAD
         if (remainingBytes < 0 && puts.length > 0) break
-        puts.push({ key: Buffer.concat([to, key.subarray(prefix.length)]), value })
+        puts.push({ ...entry, key: Buffer.concat([to, key.subarray(prefix.length)]) })
       }
       if (puts.length === 0) return { copied: 0 }
 
-      const target = { from: puts[0]!.key, to: keyAfter(puts.at(-1)!.key) }
-      const { succeeded } = await transact(
-        caller,
-        [{ ...target, subject: 'version', comparison: 'equal', with: 0 }],
-        puts.map((put) => ({ type: 'put', ...put, previous: false })),
-      )
-      if (!succeeded) throw prefixInUseError()
+      const copied = await create(caller, puts, keepTtl)
+      const madePermanent = keepTtl ? 0 : puts.filter(({ lease }) => lease !== 0n).length
       const isLast = !more && puts.length === entries.length
       return {
-        copied: puts.length,
+        copied,
+        ...(madePermanent > 0 && { madePermanent }),
         next: isLast ? undefined : keyString(keyAfter(entries[puts.length - 1]!.key)),
       }
     },

@@ -72,23 +72,27 @@ describe('all readers of the past, at the same times', () => {
 
   it('name the revision before the writes that may be later, or leave those out', async () => {
     const at = second(20.5)
-    const { revision, ...flags } = await client.revisionAt(at)
-    assert.deepEqual(flags, { approximate: true, ambiguous: false, revisionBefore: 2 })
+    const { revision, revisionBefore, ...flags } = await client.revisionAt(at)
+    assert.deepEqual(flags, { approximate: true, ambiguous: false })
+    assert.equal((await client.get('k', { revision: revisionBefore }))?.text(), 'good')
+    const warning = new RegExp(`warning: .*later than.*-revision ${revisionBefore}\n`)
     for (const reader of [
       ...readers.slice(0, -1),
       'changes --since 1h --until',
       'changes --undo --since 1h --until',
     ])
-      assert.match((await run(reader, at.toJSON())).errors, /warning: .*later than.*-revision 2\n/, reader)
+      assert.match((await run(reader, at.toJSON())).errors, warning, reader)
     for (const reader of readers.slice(0, 2)) {
       const { text } = await run(reader, at.toJSON(), '--json')
       assert.ok(
-        text.startsWith(`{"revision":${revision},"approximate":true,"revisionBefore":2,"entries":[{`),
+        text.startsWith(
+          `{"revision":${revision},"approximate":true,"revisionBefore":${revisionBefore},"entries":[{`,
+        ),
         text,
       )
     }
     assert.match((await run('archive get k --at', at.toJSON())).text, /good/)
-    assert.match((await run('changes --since', at.toJSON())).errors, /revision 3 on, may be older/)
+    assert.match((await run('changes --since', at.toJSON())).errors, /may be older than --since/)
     const period = await callConsole(node.clientAddress, 'changePeriod', { sinceMs: at.getTime() })
     assert.equal('from' in period && period.lastUncertain, revision)
   })

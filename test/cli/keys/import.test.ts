@@ -58,7 +58,7 @@ describe('balsa import of records', () => {
       )
       const world = fakeWorld({ methods: accepting, stdin: Readable.from([...text]) })
       assert.equal(await world.run('import', '-', '--prefix', 'p/'), 0, world.stderr.text)
-      assert.deepEqual(world.calls[0]![1], [['p/a', '1']])
+      assert.deepEqual(world.calls.at(-1)![1], [['p/a', '1']])
     })
   }
 
@@ -96,7 +96,7 @@ describe('balsa import of records', () => {
         { key: 'd', value: '' },
       ),
     )
-    const { then } = world.calls[0]![1] as { then: { ttlMs?: number }[] }
+    const { then } = world.calls.at(-1)![1] as { then: { ttlMs?: number }[] }
     assert.deepEqual(
       then.map(({ ttlMs }) => ttlMs),
       [5000, 300, undefined],
@@ -139,7 +139,7 @@ describe('balsa import of records', () => {
   it('reports which lines have an unknown outcome', async () => {
     const putMany = () => Promise.reject(new OutcomeUnknownError('no response'))
     const { code, errors, world } = await run('a', lines(...numbered(9)), [], { putMany })
-    assert.deepEqual([code, world.calls.length], [3, 1])
+    assert.deepEqual([code, world.calls.map(([name]) => name)], [3, ['scan', 'putMany']])
     assert.match(errors, /lines 1-9: no response \(0 keys were already written, and possibly 9 more\)/)
   })
 

@@ -3,6 +3,7 @@ import type { Command } from 'commander'
 import type { Timeline } from '../../../backup/archive/reader/timeline.ts'
 import { systemClock } from '../../../clock.ts'
 import { UnavailableError } from '../../../errors.ts'
+import type { StateMachine } from '../../../kv/types.ts'
 import {
   addRestorePointOptions,
   chooseRestorePoint,
@@ -14,6 +15,7 @@ import {
 } from '../../backup/archive-source.ts'
 import { type CliContext, type Invocation, print, write } from '../../context.ts'
 import { escapeField } from '../../output/escape.ts'
+import { ExportRecords, KEEP_TTL_HELP, type Lifetime } from '../../output/export-records.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
 import { type IdentityFlag, identityOption, readIdentities } from '../../backup/key-files.ts'
@@ -21,7 +23,7 @@ import { showProgress } from '../../output/progress.ts'
 import { interruptible } from '../../signals.ts'
 import { formatTime, timeOption, warnOfEqualTimes } from '../../input/times.ts'
 import { warn } from '../../mistakes.ts'
-import { display, jsonEntry, jsonKey } from '../../input/values.ts'
+import { display, jsonKey } from '../../input/values.ts'
 import { type Call, withClient } from '../../with-client.ts'
 
 interface ReadContext {
@@ -35,6 +37,10 @@ interface LogFlags {
   readonly since?: number
   readonly until?: number
   readonly deleted?: boolean
+}
+
+interface GetFlags extends RestorePointFlags {
+  readonly keepTtl?: boolean
 }
 
 const FROM_ADVICE = 'To read an archive without a running cluster, pass --from LOCATION'
@@ -71,7 +77,8 @@ export function addArchiveReadCommands(group: Command, invocation: Invocation): 
     add('get', 'print the entries under a prefix as of a restore point, for `balsa import -`'),
   )
     .argument('<prefix>', 'key prefix, such as config/, or "" for all keys')
-    .action((prefix: string, flags: RestorePointFlags, command: Command) =>
+    .option('--keep-ttl', KEEP_TTL_HELP)
+    .action((prefix: string, flags: GetFlags, command: Command) =>
       withArchive(command, invocation, (readContext) => get(readContext, Buffer.from(prefix), flags)),
     )
   addRestorePointOptions(
@@ -190,12 +197,13 @@ async function log(
 async function get(
   { timeline, context, json, signal }: ReadContext,
   prefix: Buffer,
-  flags: RestorePointFlags,
+  flags: GetFlags,
 ): Promise<number> {
   const { entriesOf, openRestorePoint, withState } = await loadRebuildModule()
   const restorePoint = await chooseRestorePoint(timeline, flags)
   using progress = showProgress(context.stderr, 'Reading', 0)
   const archivedState = openRestorePoint(timeline.archive, restorePoint, progressReporter(progress, signal))
+  const records = new ExportRecords(flags.keepTtl)
   let keys = 0
   await withState(archivedState, systemClock({ keepAlive: true }), async (state) => {
     progress[Symbol.dispose]()
@@ -203,17 +211,28 @@ async function get(
       signal.throwIfAborted()
       await print(
         context.stdout,
-        entries.map((entry) => `${JSON.stringify(jsonEntry(entry, 'utf8'))}\n`).join(''),
+        entries
+          .map((entry) => records.line(entry, entry.lease !== 0n, lifetimeIn(state, entry.lease)))
+          .join(''),
       )
       keys += entries.length
     }
   })
+  await records.printWarnings(context)
   const summary = `${keys} ${keys === 1 ? 'key' : 'keys'} at ${describeRestorePoint(timeline, restorePoint, flags)}`
   await write(
     context.stderr,
     `${json ? JSON.stringify({ ...restorePointJson(timeline, restorePoint, flags), keys }) : summary}\n`,
   )
   return keys === 0 ? ExitCode.NotFound : ExitCode.Ok
+}
+
+/** The time that a lease would have left after a restore. */
+function lifetimeIn({ leases, clusterTimeMs }: StateMachine, id: bigint): Lifetime | undefined {
+  const lease = leases.find(id)
+  if (lease === undefined) return undefined
+  const elapsedMs = lease.renewedAtMs === 0 ? 0 : Math.max(0, clusterTimeMs - lease.renewedAtMs)
+  return { ttlMs: lease.ttlMs, leftMs: Math.max(0, lease.ttlMs - elapsedMs) }
 }
 
 async function verify(

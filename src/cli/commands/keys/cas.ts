@@ -1,6 +1,5 @@
-import type { Command } from 'commander'
-import type { CasCondition } from '../../../client/arguments.ts'
-import type { Entry } from '../../../client/results.ts'
+import { type Command, Option } from 'commander'
+import type { CasResult, Entry } from '../../../client/results.ts'
 import type { CliContext, Invocation } from '../../context.ts'
 import { durationOption, MAX_TTL_DAYS, parseRevision } from '../../input/option-values.ts'
 import { OperandOption, TextArgument } from '../../command-line.ts'
@@ -16,9 +15,13 @@ import {
   type NotationFlags,
   notationOf,
 } from '../../input/values.ts'
-import { printExitReason, printResult, withClient } from '../../with-client.ts'
+import { warn } from '../../mistakes.ts'
+import { type Call, printExitReason, printResult, withClient } from '../../with-client.ts'
+import { type KeepTtlFlag, latest, untilUncontended } from './lifetimes.ts'
 
-interface CasOptions extends NotationFlags {
+type Condition = { readonly absent: true } | { readonly modRevision: number } | { readonly value: Uint8Array }
+
+interface CasOptions extends NotationFlags, KeepTtlFlag {
   readonly ifRevision?: number
   readonly absent?: boolean
   readonly ttl?: number
@@ -46,14 +49,29 @@ export function addCas(program: Command, invocation: Invocation): void {
         MAX_TTL_DAYS,
       ),
     )
+    .addOption(
+      new Option('--keep-ttl', 'the key keeps its TTL or lease, instead of becoming permanent').conflicts(
+        'ttl',
+      ),
+    )
   addNotationOptions(command).action(async (keyArg: string, valueArgs: string[], flags: CasOptions) => {
     const notation = notationOf(flags)
     const key = decode(keyArg, notation)
     const { condition, newValue } = await parseOperands(valueArgs, flags, notation, invocation.context)
     await withClient(command, invocation, async (call) => {
-      const options = { ...callOptions(call.options), ...(flags.ttl !== undefined && { ttlMs: flags.ttl }) }
-      const { succeeded, revision, current } = await call.client.cas(key, condition, newValue, options)
+      const options = {
+        ...callOptions(call.options),
+        ...(flags.ttl === undefined ? { previous: true } : { ttlMs: flags.ttl }),
+      }
+      const { succeeded, revision, current, previous } = await (flags.keepTtl
+        ? casKeepingLease(key, condition, newValue, call)
+        : call.client.cas(key, condition, newValue, options))
       if (succeeded) {
+        if (previous?.lease !== undefined)
+          await warn(
+            invocation.context,
+            'the key no longer expires. With --keep-ttl, a key keeps its TTL or lease',
+          )
         await printResult(call, { succeeded, revision }, `OK (revision ${revision})`)
         return ExitCode.Ok
       }
@@ -66,12 +84,35 @@ export function addCas(program: Command, invocation: Invocation): void {
   })
 }
 
+function casKeepingLease(
+  key: Uint8Array,
+  condition: Condition,
+  value: Uint8Array,
+  call: Call,
+): Promise<CasResult> {
+  return untilUncontended<CasResult>(call, async () => {
+    const { revision, entries } = await call.client.read([key], latest(call))
+    const [current] = entries
+    if (!holds(condition, current)) return { succeeded: false, revision, ...(current && { current }) }
+    // The same value may be written again with another lease.
+    const unchanged = current ? { modRevision: current.modRevision } : condition
+    const options = { ...callOptions(call.options), leaseId: current?.lease }
+    const result = await call.client.cas(key, unchanged, value, options)
+    return result.succeeded ? result : undefined
+  })
+}
+
+function holds(condition: Condition, entry: Entry | undefined): boolean {
+  if ('value' in condition) return entry !== undefined && Buffer.compare(entry.value, condition.value) === 0
+  return (entry?.modRevision ?? 0) === ('absent' in condition ? 0 : condition.modRevision)
+}
+
 async function parseOperands(
   valueArgs: readonly string[],
   flags: CasOptions,
   notation: Notation,
   context: CliContext,
-): Promise<{ condition: CasCondition; newValue: Uint8Array }> {
+): Promise<{ condition: Condition; newValue: Uint8Array }> {
   const expectedCount = flags.absent || flags.ifRevision !== undefined ? 1 : 2
   if (valueArgs.length !== expectedCount) {
     throw new UsageError(

@@ -1,6 +1,6 @@
 import type { Writable } from 'node:stream'
 import type { Command } from 'commander'
-import { write, type Invocation, type CliClient } from '../../context.ts'
+import { write, type Invocation } from '../../context.ts'
 import { TextArgument } from '../../command-line.ts'
 import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UnfinishedError, AlreadyExistsError, UsageError } from '../../failure.ts'
@@ -14,8 +14,10 @@ import type { Entry } from '../../../client/results.ts'
 import { keyRange } from '../../../client/scan.ts'
 import type { If, Operation } from '../../../client/transaction.ts'
 import { TimeoutError } from '../../../errors.ts'
+import { KeyWarning } from '../../output/key-names.ts'
+import { expiringAmong, ignoreEndedLease, type KeepTtlFlag, latest, liveLeases } from './lifetimes.ts'
 
-interface CopyFlags extends NotationFlags {
+interface CopyFlags extends NotationFlags, KeepTtlFlag {
   readonly overwrite?: boolean
 }
 
@@ -73,6 +75,10 @@ function configureRelocation(command: Command, invocation: Invocation, verbs: Ve
     .addArgument(new TextArgument('<from>', 'source prefix, such as jobs/'))
     .argument('<to>', 'destination prefix')
     .option('--overwrite', 'overwrite existing destination keys')
+    .option(
+      '--keep-ttl',
+      'attach each new key to the lease of its source, so that it expires at the same time',
+    )
   addNotationOptions(command).action(async (from: string, to: string, flags: CopyFlags) => {
     const notation = notationOf(flags)
     const formatKey = (key: Uint8Array) => escapeField(display(key, notation), invocation.context.stderr)
@@ -81,15 +87,16 @@ function configureRelocation(command: Command, invocation: Invocation, verbs: Ve
     try {
       await withClient(command, invocation, (call) =>
         interruptible(invocation.context.signals, async (stop) => {
-          const relocator = new Relocator(call.client, mapper, {
+          const relocator = new Relocator(call, mapper, {
             isMove: verbs.done === 'moved',
             overwrite: flags.overwrite ?? false,
+            keepTtl: flags.keepTtl ?? false,
             stop,
             timeoutMs: call.options.timeoutMs,
             // A stale read might miss the write that made a transaction fail.
-            calls: { ...callOptions(call.options), consistency: 'linearizable' },
+            calls: latest(call),
           })
-          await relocate(relocator, call, verbs, written)
+          await relocate(relocator, call, verbs, written).finally(() => relocator.printWarnings())
           return await report(call, mapper, verbs, written)
         }),
       )
@@ -185,6 +192,7 @@ interface MappedEntry {
   readonly name: Uint8Array
   /** The destination key's modRevision if it already exists with the same value, otherwise 0. */
   readonly existingRevision: number
+  readonly existingLease?: string | undefined
 }
 
 /** A batch that has been checked or written. */
@@ -200,6 +208,8 @@ interface RelocatorOptions {
   readonly isMove: boolean
   /** Overwrite existing destination keys. */
   readonly overwrite: boolean
+  /** Attach each destination key to the lease of its source. */
+  readonly keepTtl: boolean
   /** Aborts the operation between batches. */
   readonly stop: AbortSignal
   /** How long to retry a batch that keeps conflicting with concurrent writes. */
@@ -212,14 +222,22 @@ interface RelocatorOptions {
  * unchanged since they were read. No concurrent write is lost, and an interruption never leaves a partial batch.
  */
 class Relocator {
-  readonly #client: CliClient
+  readonly #call: Call
   readonly #mapper: PrefixMapper
   readonly #options: RelocatorOptions
   /** The exclusive upper bound of the source prefix, or undefined if it is unbounded. */
   readonly #end: Uint8Array | undefined
+  readonly #dropped = new KeyWarning(
+    (keys) =>
+      `${keys} will not expire, unlike the source. With --keep-ttl, such keys keep their TTL or lease`,
+  )
+  readonly #madePermanent = new KeyWarning(
+    (keys) => `${keys} will no longer expire, because the source has no TTL or lease`,
+  )
+  readonly #ended = new KeyWarning((keys) => `skipped ${keys} whose lease ended during the copy`)
 
-  constructor(client: CliClient, mapper: PrefixMapper, options: RelocatorOptions) {
-    this.#client = client
+  constructor(call: Call, mapper: PrefixMapper, options: RelocatorOptions) {
+    this.#call = call
     this.#mapper = mapper
     this.#options = options
     this.#end = keyRange({ prefix: mapper.from }, DEFAULT_LIMITS).to
@@ -234,7 +252,7 @@ class Relocator {
     let start: Uint8Array | undefined = this.#mapper.from
     while (start !== undefined) {
       const batch: Batch = await this.#read(start, MAX_BATCH_KEYS, revision)
-      await this.#mapKeys(batch)
+      await this.#mapKeys(batch.entries)
       yield { keys: batch.entries.length, bytes: batch.bytes, revision: batch.revision }
       revision = batch.revision
       start = batch.next
@@ -261,19 +279,25 @@ class Relocator {
         checkedRevision,
       )
       if (batch.entries.length > 0) {
-        const revision = await this.#writeBatch(batch)
-        if (revision === undefined) {
+        const result = await this.#writeBatch(batch).catch(ignoreEndedLease)
+        if (result === undefined) {
           if (performance.now() > deadline) throw this.#contentionError(batch)
           // A smaller batch is less likely to change between the read and the write.
           if (!isAtomic) maxKeys = Math.ceil(batch.entries.length / 2)
           continue
         }
-        yield { keys: batch.entries.length, bytes: batch.bytes, revision }
+        yield result
       }
       start = batch.next
       maxKeys = Math.min(2 * maxKeys, MAX_BATCH_KEYS)
       deadline = performance.now() + timeoutMs
     }
+  }
+
+  /** Reports the lifetimes that the written batches have lost. */
+  async printWarnings(): Promise<void> {
+    for (const warning of [this.#dropped, this.#madePermanent, this.#ended])
+      await warning.print(this.#call.invocation.context)
   }
 
   /**
@@ -292,7 +316,7 @@ class Relocator {
     stop.throwIfAborted()
     const limit = maxKeys + 1
     const range = { from: start, to: this.#end }
-    const scan = this.#client.scan(range, { ...calls, revision, limit, pageSize: limit })
+    const scan = this.#call.client.scan(range, { ...calls, revision, limit, pageSize: limit })
     const entries: Entry[] = []
     let next: Uint8Array | undefined
     let keys = 0
@@ -316,34 +340,46 @@ class Relocator {
   /**
    * Computes the destination keys and notes which already exist with the same value, so that an interrupted copy can
    * be rerun.
-   * @throws AlreadyExistsError if one has a different value and `overwrite` is off
+   * @throws AlreadyExistsError if one has a different value or, with `keepTtl`, lease, and `overwrite` is off
    */
-  async #mapKeys({ entries }: Batch): Promise<MappedEntry[]> {
+  async #mapKeys(entries: readonly Entry[]): Promise<MappedEntry[]> {
     const mapper = this.#mapper
     const mapped = entries.map((entry) => ({
       entry,
       name: mapper.destinationOf(entry.key),
       existingRevision: 0,
+      existingLease: undefined as string | undefined,
     }))
     const [first, last] = [mapped[0]?.name, mapped.at(-1)?.name]
     if (this.#options.overwrite || first === undefined || last === undefined) return mapped
     const byName = new Map(mapped.map((each) => [toMapKey(each.name), each]))
     // The destination keys sort in the same order as the source keys.
     for (const range of [{ from: first, to: last }, { key: last }]) {
-      for await (const { key, value, modRevision } of this.#client.scan(range, this.#options.calls)) {
+      for await (const { key, value, modRevision, lease } of this.#call.client.scan(
+        range,
+        this.#options.calls,
+      )) {
         const match = byName.get(toMapKey(key))
         if (match === undefined) continue
-        if (Buffer.compare(value, match.entry.value) !== 0) throw this.#alreadyExistsError(match)
+        if (Buffer.compare(value, match.entry.value) !== 0) throw this.#alreadyExistsError(match, 'value')
+        if (this.#options.keepTtl && lease !== match.entry.lease)
+          throw this.#alreadyExistsError(match, 'TTL or lease')
+        match.existingLease = lease
         match.existingRevision = modRevision
       }
     }
     return mapped
   }
 
-  /** Returns the revision of the transaction, or undefined if a key has changed since it was read. */
-  async #writeBatch(batch: Batch): Promise<number | undefined> {
-    const { isMove, overwrite, calls } = this.#options
-    const mapped = await this.#mapKeys(batch)
+  /** Returns undefined if a key has changed since it was read. */
+  async #writeBatch(batch: Batch): Promise<BatchResult | undefined> {
+    const { isMove, overwrite, keepTtl, calls } = this.#options
+    // A copy reads a snapshot, whose leases may have ended since.
+    const leases = keepTtl && !isMove ? await liveLeases(batch.entries, this.#call) : undefined
+    const hasEnded = ({ lease }: Entry): boolean => lease !== undefined && leases?.has(lease) === false
+    const mapped = await this.#mapKeys(batch.entries.filter((entry) => !hasEnded(entry)))
+    const permanent = mapped.filter(({ entry }) => entry.lease === undefined).map(({ name }) => name)
+    const madePermanent = overwrite ? await expiringAmong(permanent, this.#call) : []
     const conditions: If[] = []
     const operations: Operation[] = []
     for (const { entry, name, existingRevision } of mapped) {
@@ -352,19 +388,25 @@ class Relocator {
         operations.push({ delete: entry.key })
       }
       if (!overwrite) conditions.push({ key: name, modRevision: existingRevision })
-      if (existingRevision === 0) operations.push({ put: name, value: entry.value })
+      if (existingRevision === 0)
+        operations.push({ put: name, value: entry.value, ...(keepTtl && { leaseId: entry.lease }) })
     }
-    const { succeeded, revision } = await this.#client.transaction(
+    const { succeeded, revision } = await this.#call.client.transaction(
       { if: conditions, then: operations },
       calls,
     )
-    return succeeded ? revision : undefined
+    if (!succeeded) return undefined
+    for (const { entry, name, existingLease } of mapped)
+      if (!keepTtl && entry.lease !== undefined && existingLease === undefined) this.#dropped.add(name)
+    for (const name of madePermanent) this.#madePermanent.add(name)
+    for (const { key } of batch.entries.filter(hasEnded)) this.#ended.add(key)
+    return { keys: mapped.length, bytes: batch.bytes, revision }
   }
 
-  #alreadyExistsError({ entry, name }: MappedEntry): AlreadyExistsError {
+  #alreadyExistsError({ entry, name }: MappedEntry, difference: string): AlreadyExistsError {
     const [sourceKey, destinationKey] = [this.#mapper.formatKey(entry.key), this.#mapper.formatKey(name)]
     return new AlreadyExistsError(
-      `${destinationKey} already exists with a different value than ${sourceKey}; use --overwrite to replace it`,
+      `${destinationKey} already exists with a different ${difference} than ${sourceKey}; use --overwrite to replace it`,
     )
   }
 

@@ -4,15 +4,13 @@ import { write, type Invocation } from '../../context.ts'
 import { ExitCode } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
 import { showProgress } from '../../output/progress.ts'
-import { jsonEntry } from '../../input/values.ts'
+import { ExportRecords, KEEP_TTL_HELP } from '../../output/export-records.ts'
 import { withClient, type Call } from '../../with-client.ts'
 import type { ReadOptions } from '../../../client/arguments.ts'
 import { addAsOfOptions, asOf, type AsOfFlags } from './as-of.ts'
+import { inBatches, type KeepTtlFlag, liveLeases } from './lifetimes.ts'
 
-/** Lines are written in batches of about this many characters. Each write is a round trip to another thread. */
-const BATCH_LENGTH = 64 * 1024
-
-interface ExportFlags extends AsOfFlags {
+interface ExportFlags extends AsOfFlags, KeepTtlFlag {
   readonly force?: boolean
 }
 
@@ -24,13 +22,14 @@ export function addExport(program: Command, invocation: Invocation): void {
     .argument('<prefix>', 'key prefix, such as jobs/, or "" for all keys')
     .argument('<file>', 'output file or pipe, or - for standard output')
     .option('--force', 'overwrite the file if it exists')
+    .option('--keep-ttl', KEEP_TTL_HELP)
   addAsOfOptions(command).action(
     async (prefix: string, name: string, { force = false, ...flags }: ExportFlags) => {
       await withClient(command, invocation, async (call) => {
         const { signal = new AbortController().signal } = call.options
         const readOptions = { ...callOptions(call.options), ...(await asOf(flags, call)).readOptions }
         const target = await openBackupTarget(name, invocation.context, { force, signal })
-        const keys = await exportTo(target, prefix, readOptions, call)
+        const keys = await exportTo(target, prefix, readOptions, flags, call)
         await write(invocation.context.stderr, `exported ${keys} ${keys === 1 ? 'key' : 'keys'}\n`)
         return ExitCode.Ok
       })
@@ -43,29 +42,30 @@ async function exportTo(
   target: BackupTarget,
   prefix: string,
   readOptions: ReadOptions,
-  { client, invocation }: Call,
+  { keepTtl }: KeepTtlFlag,
+  call: Call,
 ): Promise<number> {
+  const { client, invocation } = call
+  const records = new ExportRecords(keepTtl)
   using progress = showProgress(invocation.context.stderr, 'exporting', 0)
   let keys = 0
   let bytes = 0
-  let lines = ''
-  const flush = async (): Promise<void> => {
-    const batch = Buffer.from(lines)
-    lines = ''
-    await target.write(batch)
-    progress.update((bytes += batch.length), keys)
-  }
   try {
-    for await (const entry of client.scan({ prefix }, readOptions)) {
-      lines += `${JSON.stringify(jsonEntry(entry, 'utf8'))}\n`
-      keys++
-      if (lines.length >= BATCH_LENGTH) await flush()
+    for await (const entries of inBatches(client.scan({ prefix }, readOptions))) {
+      const leases = keepTtl ? await liveLeases(entries, call) : undefined
+      const lines = entries.map((entry) =>
+        records.line(entry, entry.lease !== undefined, leases?.get(entry.lease ?? '')),
+      )
+      const batch = Buffer.from(lines.join(''))
+      await target.write(batch)
+      progress.update((bytes += batch.length), (keys += entries.length))
     }
-    if (lines !== '') await flush()
     await target.finish()
-    return keys
   } catch (error) {
     await target.abandon()
     throw error
   }
+  progress[Symbol.dispose]()
+  await records.printWarnings(invocation.context)
+  return keys
 }

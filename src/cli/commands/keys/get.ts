@@ -29,13 +29,10 @@ import {
   LONG_HELP,
 } from '../../output/revision-times.ts'
 import { addAsOfOptions, asOf, type AsOf, type AsOfFlags } from './as-of.ts'
+import { inBatches, liveLeases } from './lifetimes.ts'
 
 const TAB = Buffer.from('\t')
 const NEWLINE = Buffer.from('\n')
-
-/** A range's leases are looked up in batches, limited to this many entries and this many bytes of values. */
-const BATCH_ENTRIES = 1000
-const BATCH_BYTES = 1024 * 1024
 
 /** Times are an extra, so a failed lookup never fails the read. */
 const WITH_TIMES = Object.freeze({ times: true, [OPTIONAL_TIMES]: true })
@@ -139,20 +136,6 @@ async function printRange(
   })
 }
 
-async function* inBatches(entries: AsyncIterable<Entry>): AsyncGenerator<Entry[]> {
-  let batch: Entry[] = []
-  let bytes = 0
-  for await (const entry of entries) {
-    batch.push(entry)
-    bytes += entry.value.length
-    if (batch.length < BATCH_ENTRIES && bytes < BATCH_BYTES) continue
-    yield batch
-    batch = []
-    bytes = 0
-  }
-  if (batch.length > 0) yield batch
-}
-
 /** The entries of a read, with undefined for each missing key. */
 type Entries = readonly (Entry | undefined)[]
 
@@ -163,12 +146,10 @@ type Leases = ReadonlyMap<string, LeaseInfo> | undefined
  * Only the leader knows a lease's remaining time. A stale read skips the lookup, and a failed lookup never fails the
  * read.
  */
-async function leasesOf(entries: Entries, { client, options }: Call): Promise<Leases> {
-  const ids = [...new Set(entries.flatMap((entry) => entry?.lease ?? []))]
-  if (ids.length === 0 || options.consistency === 'stale') return undefined
+async function leasesOf(entries: Entries, call: Call): Promise<Leases> {
+  if (call.options.consistency === 'stale') return undefined
   try {
-    const leases = await client.leases({ ids, timeoutMs: options.timeoutMs })
-    return new Map(leases.map((lease) => [lease.id, lease]))
+    return await liveLeases(entries, call)
   } catch (error) {
     if (error instanceof BalsaError) return undefined
     throw error

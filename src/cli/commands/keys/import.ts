@@ -12,17 +12,20 @@ import { sourceName } from '../../input/text-input.ts'
 import { display, jsonPair } from '../../input/values.ts'
 import { type Call, withClient } from '../../with-client.ts'
 import { parseCount } from '../../input/option-values.ts'
-import { countKeys } from '../../output/key-names.ts'
+import { countKeys, KeyWarning } from '../../output/key-names.ts'
+import { expiringAmong, type KeepTtlFlag, putKeepingLeases } from './lifetimes.ts'
 import { type ImportProgress, importUndo, type UndoFlags } from './undo-import.ts'
 
 const MAX_BATCH_KEYS = 1000
 const MAX_BATCH_BYTES = 1024 * 1024
 
-type ImportOptions = SourceOptions & UndoFlags
+type ImportOptions = SourceOptions & UndoFlags & KeepTtlFlag
 
 interface ImportStats extends ImportProgress {
   /** Counted only in a dry run. */
   changes: number
+  /** The expiring keys that records without a TTL overwrite. */
+  readonly madePermanent: KeyWarning
 }
 
 /** `balsa import FILE`: imports the records or settings in a file, overwriting existing keys. */
@@ -36,16 +39,22 @@ export function addImport(program: Command, invocation: Invocation): void {
     .addOption(new Option('--format <format>', 'file format; detected if omitted').choices(FORMATS))
     .option('--prefix <prefix>', 'prepend this to every key, such as app/; required for settings')
     .option('--document <number>', 'import only this document of a YAML file, counting from 1', parseCount)
+    .option('--keep-ttl', 'existing keys keep their TTL or lease, unless their record has a TTL')
     .option('--dry-run', 'list the keys that would change, without writing them')
     .option(
       '--skip-conflicts',
       'with the output of `balsa changes --undo`, skip the keys that changed again later',
     )
     .action(async (path: string, flags: ImportOptions) => {
-      const stats: ImportStats = { keys: 0, changes: 0 }
+      const madePermanent = new KeyWarning(
+        (keys) => `overwriting ${keys} removes the TTL or lease. With --keep-ttl, such keys still expire`,
+      )
+      const stats: ImportStats = { keys: 0, changes: 0, madePermanent }
       try {
         await withClient(command, invocation, async (call) => {
-          const summary = await importFile(path, flags, call, stats)
+          const summary = await importFile(path, flags, call, stats).finally(() =>
+            madePermanent.print(invocation.context),
+          )
           await write(invocation.context.stderr, `${summary}\n`)
           return ExitCode.Ok
         })
@@ -74,8 +83,9 @@ async function importFile(
     // If a key repeats, the later line wins, as if the lines were written one by one.
     const items = [...new Map(batch.map((item) => [item.key.toString('latin1'), item])).values()]
     try {
-      if (flags.dryRun) stats.changes += await preview(items, call)
-      else await store(items, call)
+      if (flags.dryRun) stats.changes += await preview(items, flags, call, stats)
+      else if (flags.keepTtl) await putKeepingLeases(items, call)
+      else await store(items, call, stats)
     } catch (error) {
       if (batch.length === 1 || !isRefusal(error)) {
         stats.failed = batch
@@ -100,6 +110,8 @@ async function importFile(
     else await send(batch)
   }
   if (undoItems.length > 0) {
+    if (flags.keepTtl)
+      throw new UsageError('--keep-ttl does not apply to an undo file, which restores only permanent keys')
     progress?.[Symbol.dispose]()
     return await importUndo(undoItems, flags, call, stats)
   }
@@ -123,24 +135,35 @@ async function* batchesOf(items: AsyncIterable<Item>): AsyncGenerator<readonly I
   if (batch.length > 0) yield batch
 }
 
-async function store(items: readonly Item[], { client, options }: Call): Promise<void> {
-  if (items.some(({ ttlMs }) => ttlMs !== undefined)) {
+async function store(items: readonly Item[], call: Call, stats: ImportStats): Promise<void> {
+  const { client, options } = call
+  const permanent = items.filter(({ ttlMs }) => ttlMs === undefined).map(({ key }) => key)
+  const expiring = await expiringAmong(permanent, call)
+  if (permanent.length < items.length) {
     const then = items.map(({ key, value, ttlMs }) => ({ put: key, value, ttlMs }))
     await client.transaction({ then }, callOptions(options))
   } else {
     const pairs = items.map(({ key, value }) => [key, value] as const)
     await client.putMany(pairs, callOptions(options))
   }
+  for (const key of expiring) stats.madePermanent.add(key)
 }
 
 /** Prints the items that differ from the store, and returns how many there are. */
-async function preview(items: readonly Item[], { client, options, invocation }: Call): Promise<number> {
+async function preview(
+  items: readonly Item[],
+  { keepTtl }: KeepTtlFlag,
+  { client, options, invocation }: Call,
+  stats: ImportStats,
+): Promise<number> {
   const { stdout } = invocation.context
   const keys = items.map(({ key }) => key)
   const entries = await client.getMany(keys, callOptions(options))
   const lines = items.flatMap(({ key, value, ttlMs }, index) => {
     const entry = entries[index]
-    if (entry && value.equals(entry.value) && entry.lease === undefined && ttlMs === undefined) return []
+    const dropsLease = entry?.lease !== undefined && ttlMs === undefined && !keepTtl
+    if (dropsLease) stats.madePermanent.add(key)
+    if (entry && value.equals(entry.value) && !dropsLease && ttlMs === undefined) return []
     const action = entry ? 'update' : 'create'
     if (options.json) return `${JSON.stringify({ action, ...jsonPair(key, value), ttlMs })}\n`
     const fields = [key, value].map((bytes) => escapeField(display(bytes, 'utf8'), stdout))

@@ -1,4 +1,4 @@
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { type Invocation, write } from '../../context.ts'
 import { durationOption, MAX_TTL_DAYS } from '../../input/option-values.ts'
 import { TextArgument } from '../../command-line.ts'
@@ -12,8 +12,9 @@ import {
   notationOf,
 } from '../../input/values.ts'
 import { printResult, withClient } from '../../with-client.ts'
+import { type KeepTtlFlag, putKeepingLeases } from './lifetimes.ts'
 
-interface PutFlags extends NotationFlags {
+interface PutFlags extends NotationFlags, KeepTtlFlag {
   readonly ttl?: number
   readonly fast?: boolean
 }
@@ -36,6 +37,12 @@ export function addPut(program: Command, invocation: Invocation): void {
         'delete each key after this duration, such as 30s, unless it is overwritten',
         MAX_TTL_DAYS,
       ),
+    )
+    .addOption(
+      new Option(
+        '--keep-ttl',
+        'existing keys keep their TTL or lease, instead of becoming permanent',
+      ).conflicts(['ttl', 'fast']),
     )
     .option('--fast', 'complete in one round trip if the nodes allow it (--write-mode); prints no revision')
   addNotationOptions(command).action(async (args: string[], flags: PutFlags) => {
@@ -64,6 +71,13 @@ export function addPut(program: Command, invocation: Invocation): void {
       if (fast) {
         await call.client.putMany(pairs, { ...options, fast })
         return report({}, 'OK')
+      }
+      if (flags.keepTtl) {
+        const { revision } = await putKeepingLeases(
+          pairs.map(([key, value]) => ({ key, value })),
+          call,
+        )
+        return report({ revision }, `OK (revision ${revision})`)
       }
       // Older nodes support a TTL only on a single put.
       const { revision } = await (ttlMs !== undefined && pairs.length === 1

@@ -22,11 +22,10 @@ export function saveCommand(
   const isLong = value.length > MAX_VALUE_BYTES
   if (seen?.lease !== undefined && ttl === '' && !isLong && isTypable(key) && isTypable(value))
     return transaction(seen, { put: utf8Of(key), value: utf8Of(value), leaseId: seen.lease })
-  const cas = `cas ${seen ? `--if-revision ${seen.modRevision}` : '--absent'}${ttl && ` --ttl ${shellQuote(ttl)}`}`
-  const note =
-    ttl === '' ? seen?.lease && 'Unlike the button, this command detaches the key from its lease.' : undefined
-  if (!isLong) return { line: command(cas, key, value), note }
-  return { line: `${command(cas, key)} - < ${isTypable(key) ? 'VALUE_FILE' : 'HEX_FILE'}`, note }
+  const lifetime = ttl === '' ? seen?.lease && ' --keep-ttl' : ` --ttl ${shellQuote(ttl)}`
+  const cas = `cas ${seen ? `--if-revision ${seen.modRevision}` : '--absent'}${lifetime ?? ''}`
+  if (!isLong) return { line: command(cas, key, value) }
+  return { line: `${command(cas, key)} - < ${isTypable(key) ? 'VALUE_FILE' : 'HEX_FILE'}` }
 }
 
 /** Deletes a key if it has not changed since it was seen. */
@@ -45,8 +44,8 @@ export function deleteTreeCommand(prefix: Bytes): EquivalentCommand {
 }
 
 /** Copies all keys with a prefix. */
-export function copyTreeCommand(prefix: Bytes, to: Bytes): EquivalentCommand {
-  return { line: command('copy', prefix, to) }
+export function copyTreeCommand(prefix: Bytes, to: Bytes, keepTtl: boolean): EquivalentCommand {
+  return { line: command(keepTtl ? 'copy --keep-ttl' : 'copy', prefix, to) }
 }
 
 /** Lists the changes under a prefix since a time, or from a revision on. */

@@ -21,6 +21,8 @@ interface EditorProps extends DialogCallbacks {
   readonly isNew?: boolean
   /** The initial value. */
   readonly value: Bytes
+  /** True if the initial value is an old one that had a lease. */
+  readonly hadLease?: boolean
   /** The key as the user last saw it, or undefined if it did not exist. */
   readonly seen?: KeyValue | undefined
 }
@@ -28,7 +30,15 @@ interface EditorProps extends DialogCallbacks {
 /**
  * A dialog that sets a key if it has not changed. Otherwise, it shows both versions and asks for confirmation again.
  */
-export function Editor({ title, name, isNew, value: original, seen: first, ...callbacks }: EditorProps) {
+export function Editor({
+  title,
+  name,
+  isNew,
+  hadLease,
+  value: original,
+  seen: first,
+  ...callbacks
+}: EditorProps) {
   const [typedName, setName] = useState(escapeKey(name))
   const [draft, setDraft] = useState(() => draftOf(original))
   const [ttl, setTtl] = useState('')
@@ -50,6 +60,7 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...ca
   const notations = useMemo(() => notationsOf(value ?? '\0'), [value])
   const ttlMs = durationMs(ttl.trim())
   const isTtlValid = ttl.trim() === '' || (ttlMs !== undefined && ttlMs >= 1 && ttlMs <= MAX_TTL_MS)
+  const losesLease = (hadLease === true || first?.lease !== undefined) && seen?.lease === undefined
   useUnsavedChangesGuard(value !== original)
 
   const save = async (): Promise<string | undefined> => {
@@ -78,30 +89,30 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...ca
     >
       <div class="keys-bar">
         {isNew ? (
-          <>
-            <label class="keys-field keys-grow keys-subject">
-              Name
-              <input
-                value={typedName}
-                spellcheck={false}
-                autocapitalize="none"
-                onInput={(event) => setName(event.currentTarget.value)}
-              />
-            </label>
-            <label class="keys-field keys-ttl">
-              TTL (optional)
-              <input
-                value={ttl}
-                placeholder="30s, 5m, 7d"
-                spellcheck={false}
-                autocapitalize="none"
-                aria-invalid={!isTtlValid}
-                onInput={(event) => setTtl(event.currentTarget.value)}
-              />
-            </label>
-          </>
+          <label class="keys-field keys-grow keys-subject">
+            Name
+            <input
+              value={typedName}
+              spellcheck={false}
+              autocapitalize="none"
+              onInput={(event) => setName(event.currentTarget.value)}
+            />
+          </label>
         ) : (
           <code class="keys-grow keys-subject">{typedName}</code>
+        )}
+        {(isNew || losesLease || ttl !== '') && (
+          <label class="keys-field keys-ttl">
+            TTL (optional)
+            <input
+              value={ttl}
+              placeholder="30s, 5m, 7d"
+              spellcheck={false}
+              autocapitalize="none"
+              aria-invalid={!isTtlValid}
+              onInput={(event) => setTtl(event.currentTarget.value)}
+            />
+          </label>
         )}
         <ToggleGroup
           label="Edit as"
@@ -164,6 +175,9 @@ export function Editor({ title, name, isNew, value: original, seen: first, ...ca
       )}
       {seen && value !== undefined && value !== stored && (
         <Diff before={stored} after={value} label="Your change" />
+      )}
+      {losesLease && ttlMs === undefined && (
+        <p class="notice warn">This key had a TTL or lease. It will never expire, unless you enter a TTL.</p>
       )}
       {seen?.lease && ttlMs === undefined && (
         <p class="muted">The key keeps its lease and expires with it.</p>

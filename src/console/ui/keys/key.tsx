@@ -26,15 +26,25 @@ export function KeyView({
   const entry = shown?.entry
   const value = useMemo(() => atob(entry?.base64 ?? ''), [entry])
   const times = useLeaseTimes([entry?.lease])
-  const [editing, setEditing] = useState<{ title: string; value: Bytes; seen: KeyValue | undefined }>()
+  const [editing, setEditing] = useState<{
+    title: string
+    value: Bytes
+    seen: KeyValue | undefined
+    hadLease?: boolean
+  }>()
   const [deleting, setDeleting] = useState<KeyValue>()
   const heading = useRef<HTMLHeadingElement>(null)
   // Saves keyboard users from tabbing through the rest of the list.
   useLayoutEffect(() => heading.current?.focus(), [])
   const name = escapeKey(place.key)
   const isHistory = place.view === 'history'
-  const restore = ({ modRevision, base64 }: KeyValue): void =>
-    setEditing({ title: `Restore the value from revision ${modRevision}`, value: atob(base64), seen: entry })
+  const restore = ({ modRevision, base64, lease }: KeyValue): void =>
+    setEditing({
+      title: `Restore the value from revision ${modRevision}`,
+      value: atob(base64),
+      seen: entry,
+      hadLease: lease !== undefined,
+    })
   return (
     <section class="card keys-key" aria-label="Key">
       <div class="keys-bar">

@@ -45,24 +45,31 @@ export function DeleteTree({ prefix, ...callbacks }: DialogCallbacks & { prefix:
 export function CopyTree({ prefix, onDone, onClose }: DialogCallbacks & { prefix: Bytes }) {
   const { data: tree, error } = useCall('countTree', { prefix })
   const [name, setName] = useState('')
+  const [keepTtl, setKeepTtl] = useState(false)
   const [progress, setProgress] = useState(0)
   const isCanceled = useRef(false)
   const to = unescapeKey(name)
   const keys = tree ? pluralize(tree.count, 'key') : 'keys'
   const run = async (): Promise<string | undefined> => {
     let copied = 0
+    let madePermanent = 0
+    const summary = (): string =>
+      `${pluralize(copied, 'key')}.` +
+      (madePermanent > 0 ? ` Unlike the source, ${pluralize(madePermanent, 'key')} will not expire.` : '')
     for (let from: Bytes | undefined = ''; from !== undefined;) {
-      if (isCanceled.current) return void onDone(`Stopped after copying ${pluralize(copied, 'key')}.`)
+      if (isCanceled.current) return void onDone(`Stopped after copying ${summary()}`)
       const batch: ResponseOf<'copyTree'> = await call('copyTree', {
         prefix,
         to,
         revision: tree!.revision,
         from,
+        keepTtl,
       })
+      madePermanent += batch.madePermanent ?? 0
       setProgress((copied += batch.copied))
       from = batch.next
     }
-    return `Copied ${pluralize(copied, 'key')}.`
+    return `Copied ${summary()}`
   }
   const close = (): void => {
     isCanceled.current = true
@@ -72,14 +79,14 @@ export function CopyTree({ prefix, onDone, onClose }: DialogCallbacks & { prefix
     <Confirm
       title="Copy subtree"
       action={`Copy ${keys}`}
-      command={tree && to !== '' ? copyTreeCommand(prefix, to) : undefined}
+      command={tree && to !== '' ? copyTreeCommand(prefix, to, keepTtl) : undefined}
       run={run}
       onDone={onDone}
       onClose={close}
     >
       <p>
         This copies the <strong>{keys}</strong> with the prefix <code>{escapeKey(prefix)}</code>. No keys are
-        overwritten, and leases are not copied.
+        overwritten. {keepTtl ? 'Each copy shares the lease of its source.' : 'The copies never expire.'}
       </p>
       <label class="keys-field">
         New prefix
@@ -90,6 +97,15 @@ export function CopyTree({ prefix, onDone, onClose }: DialogCallbacks & { prefix
           autocapitalize="none"
           onInput={(event) => setName(event.currentTarget.value)}
         />
+      </label>
+      <label class="keys-bar">
+        <input
+          type="checkbox"
+          checked={keepTtl}
+          disabled={progress > 0}
+          onChange={(event) => setKeepTtl(event.currentTarget.checked)}
+        />
+        Keep TTLs and leases
       </label>
       {to !== '' && (
         <p class="muted">

@@ -1,0 +1,115 @@
+// A key's lifetime is its lease, and a write without one makes the key permanent.
+import type { LeaseInfo } from '../../../client/lease-admin.ts'
+import type { Entry } from '../../../client/results.ts'
+import { BalsaError, InvalidArgumentError, PermissionDeniedError, TimeoutError } from '../../../errors.ts'
+import { keyAfter } from '../../../wire/range.ts'
+import { keyString } from '../../../wire/transaction.ts'
+import { callOptions } from '../../global-options.ts'
+import type { Call } from '../../with-client.ts'
+
+/** A range's leases are looked up in batches, limited to this many entries and this many bytes of values. */
+const BATCH_ENTRIES = 1000
+const BATCH_BYTES = 1024 * 1024
+
+export interface KeepTtlFlag {
+  readonly keepTtl?: boolean
+}
+
+interface Put {
+  readonly key: Uint8Array
+  readonly value: Uint8Array
+  /** Replaces the key's lease. */
+  readonly ttlMs?: number | undefined
+}
+
+/** Writes distinct keys atomically, each with the lease that it has at that moment. */
+export function putKeepingLeases(puts: readonly Put[], call: Call): Promise<{ revision: number }> {
+  const keys = puts.map(({ key }) => key)
+  return untilUncontended(call, async () => {
+    const leases = await leaseIdsOf(keys, call)
+    const guards = keys.map((key, i) => ({ key, leaseId: leases[i] ?? '0' }))
+    const then = puts.map(({ key, value, ttlMs }, i) =>
+      ttlMs === undefined ? { put: key, value, leaseId: leases[i] } : { put: key, value, ttlMs },
+    )
+    const result = await call.client.transaction({ if: guards, then }, callOptions(call.options))
+    return result.succeeded ? result : undefined
+  })
+}
+
+/** Repeats a read and a conditional write while they return undefined, or a lease ends between them. */
+export async function untilUncontended<Result>(
+  { options }: Call,
+  attempt: () => Promise<Result | undefined>,
+): Promise<Result> {
+  const deadline = performance.now() + options.timeoutMs
+  do {
+    const result = await attempt().catch(ignoreEndedLease)
+    if (result !== undefined) return result
+  } while (performance.now() < deadline)
+  throw new TimeoutError('the keys are being modified too fast for --keep-ttl; try again, or raise --timeout')
+}
+
+export function ignoreEndedLease(error: unknown): undefined {
+  if (error instanceof BalsaError && error.reason === 'LEASE_NOT_FOUND') return undefined
+  throw error
+}
+
+/** The keys that have a lease now. This is for warnings, so it finds none if the lookup is refused. */
+export async function expiringAmong(keys: readonly Uint8Array[], call: Call): Promise<Uint8Array[]> {
+  try {
+    const leases = await leaseIdsOf(keys, call)
+    return keys.filter((_, i) => leases[i] !== undefined)
+  } catch (error) {
+    // Going on during an outage would double the command's timeout.
+    if (error instanceof BalsaError && !['TIMEOUT', 'UNAVAILABLE'].includes(error.code)) return []
+    throw error
+  }
+}
+
+/** The current lease of each key. Keys that are close together are scanned, which spares reading their values. */
+async function leaseIdsOf(keys: readonly Uint8Array[], call: Call): Promise<(string | undefined)[]> {
+  if (keys.length === 0) return []
+  const sorted = keys.toSorted((a, b) => Buffer.compare(a, b))
+  const range = { from: sorted[0]!, to: keyAfter(sorted.at(-1)!) }
+  const limit = 2 * keys.length
+  const options = { ...latest(call), keysOnly: true, limit, pageSize: limit }
+  try {
+    const leases = new Map<string, string | undefined>()
+    for await (const { key, lease } of call.client.scan(range, options)) leases.set(keyString(key), lease)
+    if (leases.size < limit) return keys.map((key) => leases.get(keyString(key)))
+  } catch (error) {
+    // The keys in between may be forbidden, and the range's end may be too long.
+    if (!(error instanceof PermissionDeniedError || error instanceof InvalidArgumentError)) throw error
+  }
+  return (await call.client.getMany(keys, latest(call))).map((entry) => entry?.lease)
+}
+
+/** The options of a read that a write depends on. */
+export function latest({ options }: Call) {
+  return { ...callOptions(options), consistency: 'linearizable' } as const
+}
+
+/** The leases of some entries by id, without those that have ended. */
+export async function liveLeases(
+  entries: readonly (Entry | undefined)[],
+  { client, options }: Call,
+): Promise<Map<string, LeaseInfo>> {
+  const ids = [...new Set(entries.flatMap((entry) => entry?.lease ?? []))]
+  const leases = ids.length === 0 ? [] : await client.leases({ ids, timeoutMs: options.timeoutMs })
+  return new Map(leases.map((lease) => [lease.id, lease]))
+}
+
+/** Groups a range's entries for `liveLeases`. */
+export async function* inBatches(entries: AsyncIterable<Entry>): AsyncGenerator<Entry[]> {
+  let batch: Entry[] = []
+  let bytes = 0
+  for await (const entry of entries) {
+    batch.push(entry)
+    bytes += entry.value.length
+    if (batch.length < BATCH_ENTRIES && bytes < BATCH_BYTES) continue
+    yield batch
+    batch = []
+    bytes = 0
+  }
+  if (batch.length > 0) yield batch
+}
