@@ -22,7 +22,7 @@ export const SWEEP_MS = 1000
 /** A token is authenticated this often even if nothing seems to have changed: a renewable one depends on a lease. */
 export const REAUTHENTICATE_MS = 60_000
 
-const CANCELED = refusal('ABORTED', 'the call was canceled')
+export const CANCELED = refusal('ABORTED', 'the call was canceled')
 
 /**
  * Determines which refusals a running call survives. See "Guarantees" in docs/users.md.

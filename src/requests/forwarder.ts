@@ -109,6 +109,7 @@ export class Forwarder {
         // Check again, because many reads may have been forwarded concurrently.
         if (isRefused()) return outcomes.end(attempt)?.fail(tooBusy())
         const finish = (timedOut: boolean): void => {
+          if (timedOut && request.outlivesCall) return outcomes.lost(attempt, LAGGING_ERROR)
           if (outcomes.end(attempt) === undefined) return
           if (timedOut) request.fail(LAGGING_ERROR)
           else this.#respond(request, response)
@@ -240,6 +241,7 @@ class WriteStream implements MessageListener {
         // This may run inside the driver, where an error would stop the node.
         try {
           if (body.type === 'error') failAtLeader(this.#outcomes, attempt, body.error)
+          else if (timedOut && attempt.request.outlivesCall) this.#outcomes.lost(attempt, LAGGING_ERROR)
           else if (timedOut || body.type !== 'result') this.#outcomes.end(attempt)?.fail(LAGGING_ERROR)
           else this.#outcomes.end(attempt)?.succeed(body.result)
         } catch (error) {

@@ -202,6 +202,12 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
     return this.responder.congested === true || this.caller.cancelled === true
   }
 
+  /** True for a canceled write whose outcome is still needed. It is never sent again. */
+  get outlivesCall(): boolean {
+    const { cancelled, needsOutcome } = this.caller
+    return cancelled === true && needsOutcome === true && this.method.kind !== 'read'
+  }
+
   get needsCommitNotice(): boolean {
     return this.caller.forwarded === true && this.responder.stream !== 'node'
   }

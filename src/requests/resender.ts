@@ -12,6 +12,9 @@ export const LEADER_WAIT_MS = 5000
 /** A caller that requires a leader is refused after this many election timeouts without one, like a stream in etcd. */
 export const NO_LEADER_TIMEOUTS = 3
 
+/** The limit on the wait for the outcome of a write that outlives its call, in milliseconds. */
+const MAX_OUTCOME_WAIT_MS = 600_000
+
 /** The delay between attempts while the leader stays the same, in milliseconds. */
 const RETRY_DELAY_MS = 25
 
@@ -70,6 +73,13 @@ export class Resender {
     if (caller.needsLeader === true && now - this.#leaderlessSince >= NO_LEADER_TIMEOUTS * electionMs)
       return false
     return now < startedAt + leaderWaitMs + 2 * electionMs
+  }
+
+  /** Like `mayWait`, for a write that may have been executed. */
+  mayWaitForOutcome(request: Request): boolean {
+    if (!request.outlivesCall) return this.mayWait(request)
+    const { clock, replica } = this.#deps
+    return !replica.isStopping && clock.now() < request.startedAt + MAX_OUTCOME_WAIT_MS
   }
 
   /** @param error the outcome of the last attempt, which had no effect */

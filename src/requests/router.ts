@@ -59,7 +59,7 @@ export class Router implements Completion {
       attempt: (request) => this.#attempt(request),
       giveUp: (request, error) => this.#finish(request, error),
     })
-    this.#outcomes = new OutcomeTracker(deps, (request) => this.#resender.mayWait(request))
+    this.#outcomes = new OutcomeTracker(deps, (request) => this.#resender.mayWaitForOutcome(request))
     this.#forwarder = new Forwarder(deps, this.#outcomes, (request) => {
       request.budgetSlot?.release()
       deps.observer.finished(request)
@@ -162,6 +162,8 @@ export class Router implements Completion {
   failed(request: Request, error: ErrorDetail): void {
     const { leader: forwardedTo, method } = request
     const { code, leader, notExecuted } = error
+    const isInDoubt = request.index > 0 && code === 'UNAVAILABLE' && !notExecuted && error !== INTERNAL_ERROR
+    if (isInDoubt && request.outlivesCall) return this.#outcomes.deposed(request, error)
     if (request.caller.cancelled === true && method.kind !== 'read') return this.#finish(request, error)
     if (forwardedTo === undefined && code === 'NOT_LEADER' && leader !== undefined && mayForward(request))
       return this.#forward(request, leader)
@@ -171,8 +173,7 @@ export class Router implements Completion {
     if (method.kind === 'read' && this.#hasUserChanged(request)) return this.#attempt(request)
     if (error === INTERNAL_ERROR) return this.#finish(request, error)
     if (isNoLeaderError(error, method.kind === 'read')) this.#resender.add(request, error)
-    else if (request.index > 0 && code === 'UNAVAILABLE' && !notExecuted && this.#resender.mayWait(request))
-      this.#outcomes.deposed(request, error)
+    else if (isInDoubt && this.#resender.mayWait(request)) this.#outcomes.deposed(request, error)
     else this.#finish(request, error)
   }
 

@@ -105,6 +105,10 @@ export interface Caller extends TracedCaller {
   readonly needsLeader?: boolean
   /** True if the client is no longer waiting for the response, so a read can stop. Default: unknown. */
   readonly cancelled?: boolean
+  /** True if the call was canceled only because its connection ended, so the client may repeat it. */
+  readonly disconnected?: boolean
+  /** True if a write's outcome matters even after a cancellation, because the write must then be undone. */
+  readonly needsOutcome?: boolean
   /** Calls `listener` if the client cancels the call or disconnects, or its deadline passes. */
   onCancel?(listener: () => void): void
 }

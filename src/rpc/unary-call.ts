@@ -94,6 +94,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
   readonly tag: Caller['tag']
   request: Bytes = NO_BYTES
   cancelled = false
+  disconnected = false
   readonly #stream: Http2Stream
   readonly #context: UnaryContext
   readonly #reader: MessageReader
@@ -269,6 +270,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
     const cancelListener = this.#cancelListener
     if (!this.#isDone) {
       this.cancelled = true
+      this.disconnected = this.#stream.isDisconnected
       this.#markDone(status.CANCELLED)
       this.#run(cancelListener)
     }

@@ -301,6 +301,32 @@ describe('a write in doubt', () => {
   })
 })
 
+describe('a canceled write whose outcome is needed', () => {
+  async function cancelAt(role: string): Promise<{ node: Origin; responses: unknown[] }> {
+    const node = new Origin()
+    if (role === 'leader') await node.elect('n2')
+    const caller = { cancelled: false, needsOutcome: true }
+    const responses = await node.lose(KV_METHODS.Put, caller)
+    caller.cancelled = true
+    node.follow(undefined)
+    node.appended[0]?.request!.fail(leadershipLost('deposed'))
+    return { node, responses }
+  }
+
+  for (const role of ['follower', 'leader']) {
+    for (const isApplied of [true, false]) {
+      it(`${isApplied ? 'gets its result' : 'is not resent'} at a ${role}, even after a long outage`, async () => {
+        const { node, responses } = await cancelAt(role)
+        await node.clock.advance(20_000)
+        if (isApplied) node.applyEntry(node.sent[0])
+        await node.elect('n3')
+        assert.deepEqual(responses, [isApplied ? DONE : REFUSED])
+        assert.deepEqual([node.sent.length + node.appended.length, node.clock.timerCount], [1, 0])
+      })
+    }
+  }
+})
+
 describe('without a leader', () => {
   for (const [needsLeader, limitMs] of [
     [false, 7000],

@@ -14,7 +14,7 @@ import { CountedCall } from '../../../src/rpc/counted-call.ts'
 
 const NO_BYTES = new Uint8Array(0)
 
-/** Makes a unary call over the simulated network. No result follows an `abort`. */
+/** Makes a unary call over the simulated network. No result follows an `abort`. `end` makes its deadline pass. */
 export function callOver(
   dial: Dial,
   address: string,
@@ -22,7 +22,7 @@ export function callOver(
   request: Uint8Array,
   headers: readonly Field[],
   listener: CallListener,
-): Pick<MessageStream, 'abort'> {
+): Pick<MessageStream, 'abort' | 'end'> {
   let hasResponse = false
   const stream = dial(address, path, {
     message(frame) {
@@ -42,7 +42,7 @@ export function callOver(
 
 /**
  * Serves unary calls on the simulated network. They have no deadline, because the router would compare it with the
- * real clock. Clients cancel their calls instead.
+ * real clock. A client ends its side of the stream instead.
  *
  * @param forwarded true on the peer port
  */
@@ -55,7 +55,7 @@ export function serveCalls(
     let call: SimulatedCall | undefined
     stream.listen({
       message: (frame) => handler((call = new SimulatedCall(stream, path, frame, forwarded))),
-      ended() {},
+      ended: () => call?.expire(),
       closed: () => call?.cancel(),
     })
   }
@@ -74,6 +74,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
   /** True once the call has ended. */
   congested = false
   cancelled = false
+  disconnected = false
   readonly #stream: IncomingStream
   #cancelListener: (() => void) | undefined
 
@@ -103,10 +104,18 @@ class SimulatedCall extends CountedCall implements UnaryCall {
     this.#cancelListener = listener
   }
 
+  expire(): void {
+    if (this.congested) return
+    this.cancelled = true
+    this.fail({ code: status.DEADLINE_EXCEEDED, details: 'Deadline exceeded' })
+    this.#cancelListener?.()
+  }
+
   cancel(): void {
     if (this.congested) return
     this.congested = true
     this.cancelled = true
+    this.disconnected = true
     this.reportEnd(status.CANCELLED)
     this.#cancelListener?.()
   }

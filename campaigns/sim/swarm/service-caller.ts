@@ -17,6 +17,7 @@ import { callOver } from '../engine/unary.ts'
 import { Contender } from '../locks/contender.ts'
 import type { WatchedLock } from '../locks/watched-lock.ts'
 import type { WorldView } from '../world-view.ts'
+import { ImpatientCaller } from './impatient-caller.ts'
 import type { JobBoard } from './job-board.ts'
 import type { WatchedJob } from './watched-job.ts'
 
@@ -32,15 +33,30 @@ const TRY_MS = 2000
  * nodes, and those may learn only later that the earlier try was canceled. It uses the library only for its leases.
  */
 export class ServiceCaller extends Contender {
-  isServed = false
   readonly #board: JobBoard
+  /** Another process on the same machine, which is never killed. */
+  #impatient: ImpatientCaller | undefined
+  #isDone = false
 
   constructor(world: WorldView, name: string, board: JobBoard) {
     super(world, name)
     this.#board = board
   }
 
+  get isServed(): boolean {
+    return this.#isDone && this.#impatient!.isServed
+  }
+
+  override end(): void {
+    super.end()
+    this.#impatient?.end()
+  }
+
   start(): void {
+    if (this.#impatient === undefined) {
+      this.#impatient = new ImpatientCaller(this.world, this.name)
+      this.#impatient.start()
+    }
     this.#work().catch((error: unknown) => this.world.threw(error))
   }
 
@@ -52,7 +68,7 @@ export class ServiceCaller extends Contender {
     }
     for (const job of [this.#board.lastJob, undefined])
       while (!(await this.#takeTurn(job))) await process.sleep(5 * RETRY_MS)
-    this.isServed = true
+    this.#isDone = true
   }
 
   /** Runs a job, or else takes a lock. Resolves to false after an error. */
@@ -171,7 +187,9 @@ export class ServiceCaller extends Contender {
         failed: (_, trailers) => resolve(errorIn(trailers)),
       })
       process.clock.after(tryMs, () => resolve(undefined))
-      process.clock.after(tryMs + rng.exponential(rng.pick([1, WORK_MS])), () => call.abort())
+      process.clock.after(tryMs + rng.exponential(rng.pick([1, WORK_MS])), () =>
+        rng.chance(0.5) ? call.abort() : call.end(),
+      )
     })
   }
 }

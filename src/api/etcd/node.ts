@@ -12,6 +12,7 @@ import type { TransferLeadershipRequest, TransferLeadershipResponse } from '../.
 import { writeLease } from '../../wire/leases.ts'
 import type { MembersRequest, MembersResponse } from '../../wire/members.ts'
 import { Writer } from '../../wire/protobuf.ts'
+import { GracePeriods } from '../queue/grace-periods.ts'
 import { errorOf, errors } from './errors.ts'
 import { type EtcdStore, hasCredentials } from './store.ts'
 import type { Header } from './messages.ts'
@@ -53,6 +54,7 @@ export class EtcdNode {
   readonly replica: Replica
   readonly clock: Clock
   readonly budget: ResponseBudget
+  readonly gracePeriods: GracePeriods
   readonly #clusterId: bigint
   readonly #memberId: bigint
   /** The constant header fields, pre-encoded. */
@@ -69,6 +71,7 @@ export class EtcdNode {
     this.replica = deps.replica
     this.clock = deps.clock
     this.budget = deps.budget
+    this.gracePeriods = new GracePeriods(deps.clock)
     this.#startingUntil = deps.clock.now() + SERVING_WAIT_MS
     this.#clusterId = int63Of(deps.clusterId)
     this.#memberId = BigInt(memberIdOf(deps.id))

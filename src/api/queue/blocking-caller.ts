@@ -1,6 +1,7 @@
 import type { RequiredPermissions } from '../../kv/access/permissions.ts'
 import type { CallGuard, CallGuards } from '../../requests/call-guard.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
+import { GRACE_PERIOD_MS } from './grace-periods.ts'
 
 /** A caller whose request may block for a long time. */
 export class BlockingCaller implements Caller {
@@ -11,7 +12,11 @@ export class BlockingCaller implements Caller {
   readonly span: Caller['span']
   readonly trace: Caller['trace']
   readonly needsLeader: boolean
+  /** Only the outcome of a join tells a canceled call whether the key is its own. */
+  readonly needsOutcome = true
   cancelled: boolean
+  /** How long a canceled call keeps its place, in milliseconds. */
+  graceMs = 0
   readonly #guards: CallGuards
   #guard: CallGuard | undefined
 
@@ -27,6 +32,8 @@ export class BlockingCaller implements Caller {
     this.#guards = guards
     caller.onCancel?.(() => {
       this.cancelled = true
+      if (caller.disconnected === true)
+        this.graceMs = Math.min(GRACE_PERIOD_MS, (caller.deadline ?? Infinity) - Date.now())
       this.#guard?.cancel()
     })
   }

@@ -1,15 +1,19 @@
+import type { Clock } from '../../clock.ts'
 import type { Replica } from '../../replica/replica.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import type { Branch } from '../../wire/lock-transactions.ts'
 import type { ReadRequest, ReadResponse } from '../../wire/reads.ts'
 import type { Transaction } from '../../wire/types.ts'
+import type { GracePeriods } from './grace-periods.ts'
 
 export type Outcome = Branch & { readonly revision: number }
 
 /** The API that a queue serves. Its methods reject with that API's errors. */
 export interface QueueHost {
-  readonly replica: Pick<Replica, 'isStopping' | 'watches'>
+  readonly replica: Pick<Replica, 'isStopping' | 'machine' | 'watches'>
+  readonly clock: Clock
+  readonly gracePeriods: GracePeriods
   /** The errors for a wait whose node stops, and for one whose changes have been compacted. */
   readonly errors: Readonly<Record<'stopped' | 'compacted', Error>>
   errorOf(refusal: ErrorDetail, caller: Caller): Error

@@ -1,4 +1,4 @@
-import type { CallGuard } from '../../requests/call-guard.ts'
+import { type CallGuard, CANCELED } from '../../requests/call-guard.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import {
   findNeighbors,
@@ -26,12 +26,17 @@ import type { BlockingCaller } from './blocking-caller.ts'
 import { changesOf } from './changes.ts'
 import type { QueueHost } from './host.ts'
 
+/** The pause before a failed withdrawal is repeated, in milliseconds. */
+const WITHDRAWAL_RETRY_MS = 500
+
 /** A caller's position in a queue. */
 export interface Waiter extends Holder {
   /** The revision at which this call saw the key. */
   readonly seenAt: number
-  /** True if this call created the key. */
+  /** True if this call created the key, or has reclaimed it from the disconnected call that did. */
   readonly isNew: boolean
+  /** True if the caller does not know its lease, and so cannot come back for its place. */
+  readonly isAnonymous?: boolean
 }
 
 /** The points in which the APIs differ. */
@@ -60,6 +65,10 @@ export type WaitResult =
  *
  * A call may be repeated at another node while its first try is still running, and their writes may be applied in any
  * order. So a key is withdrawn only on a condition which proves that no other try has been granted the lock.
+ *
+ * A call that fails has that proof if it created the key, and the key is unchanged, because the first try to resume a key
+ * rewrites it. Later ones do not, in 0.4.0 either. Without the outcome of its join, a call has no proof: an unchanged
+ * key may then be that of another try, which holds the lock.
  */
 export class KeyQueue {
   readonly range: KeyRange
@@ -93,6 +102,7 @@ export class KeyQueue {
       otherwise: [getStep(key)],
     }
     for (;;) {
+      this.#throwIfCanceled(caller)
       const { succeeded, revision, results } = await this.#host.transact(creation, caller)
       if (succeeded) return { key, lease, token: revision, seenAt: revision, isNew: true }
       const entry = entryIn(results[0])
@@ -100,7 +110,11 @@ export class KeyQueue {
       const next = entry.lease === lease ? resume(entry.value) : undefined
       if (next === undefined) return 'taken'
       const waiter = { key, lease, token: entry.createRevision, seenAt: revision, isNew: false }
-      if (entry.version > 1 && Buffer.compare(next, entry.value) === 0) return waiter
+      if (Buffer.compare(next, entry.value) === 0) {
+        if (entry.version > 1) return waiter
+        if (this.#host.gracePeriods.reclaim(waiter.token)) return { ...waiter, isNew: true }
+      }
+      this.#throwIfCanceled(caller)
       // After this write, the call that created the key can no longer withdraw it.
       const put = putStep({ key, value: next, lease })
       if (await this.#runIf([isUnchanged(key, entry.modRevision)], [put], caller)) return waiter
@@ -127,19 +141,37 @@ export class KeyQueue {
     }
   }
 
-  /**
-   * Deletes the key that a failed call has created, unless another try has resumed it. A caller who has lost access
-   * cannot, so the node then does it on its own behalf. If that fails too, the key expires with its lease.
-   */
-  async leave({ key, token, isNew }: Waiter, caller: Caller): Promise<void> {
-    // A node that halts cancels its calls itself, and their callers repeat them elsewhere.
-    if (!isNew || this.#host.replica.isStopping) return
-    const withdrawAs = (who: Caller): Promise<boolean> => this.#withdraw(key, [isUnchanged(key, token)], who)
+  /** Deletes the key that a failed call has created, unless another try resumes it first. */
+  async leave(waiter: Waiter, caller: BlockingCaller): Promise<void> {
+    if (!waiter.isNew) return
     // The delete must wait for a leader even if the call was canceled.
-    const { account, address, authorization, peerName, span } = caller
-    await withdrawAs({ account, address, authorization, peerName, span })
-      .catch(() => withdrawAs({ isNode: true }))
-      .catch(() => {})
+    const { account, address, authorization, graceMs, peerName, span } = caller
+    const withdraw = () =>
+      this.#withdrawUnchanged(waiter, { account, address, authorization, peerName, span })
+    if (graceMs <= 0 || waiter.isAnonymous === true) await withdraw()
+    else this.#host.gracePeriods.start(waiter.token, graceMs, () => void withdraw())
+  }
+
+  /**
+   * A caller who has lost access cannot delete its key, so the node then does it on its own behalf. If that fails too,
+   * it keeps trying in the background while the lease lasts, since the key would block the queue for just as long.
+   */
+  async #withdrawUnchanged(waiter: Waiter, caller: Caller): Promise<void> {
+    const { clock, replica } = this.#host
+    const { key, lease, token } = waiter
+    // A node that halts cancels its calls itself, and their callers repeat them elsewhere.
+    if (replica.isStopping) return
+    try {
+      await this.#withdraw(key, [isUnchanged(key, token)], caller)
+    } catch {
+      if (caller.isNode !== true) return this.#withdrawUnchanged(waiter, { isNode: true })
+      if (replica.machine.leases.find(lease) !== undefined)
+        clock.after(WITHDRAWAL_RETRY_MS, () => void this.#withdrawUnchanged(waiter, caller))
+    }
+  }
+
+  #throwIfCanceled(caller: Caller): void {
+    if (caller.cancelled === true) throw this.#host.errorOf(CANCELED, caller)
   }
 
   /** Leaves only if those ahead are all still there. Otherwise, another try may have been granted the lock. */

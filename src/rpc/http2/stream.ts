@@ -27,6 +27,7 @@ export interface StreamListener {
 export interface StreamOwner {
   readonly sendQueue: SendQueue
   readonly hasStreams: boolean
+  readonly isClosed: boolean
   /** Tracks the queued bytes of all streams that have no backlog of their own. */
   readonly backlog: { add(bytes: number): void } | undefined
   /** Adjusts the total received data buffered by paused streams. */
@@ -117,6 +118,11 @@ export class Http2Stream implements Sender {
   /** Sets the listener. If it is undefined, events are dropped. */
   listen(listener: StreamListener | undefined): void {
     this.#listener = listener
+  }
+
+  /** True once the whole connection has ended. */
+  get isDisconnected(): boolean {
+    return this.#owner.isClosed
   }
 
   get hasQueued(): boolean {

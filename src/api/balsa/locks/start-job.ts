@@ -1,4 +1,5 @@
 import { timeOfDay } from '../../../clock.ts'
+import { CANCELED } from '../../../requests/call-guard.ts'
 import { detailsIn, foreignRecord, nextDetails, ownerOfDetails, tokenIn } from '../../../wire/job-record.ts'
 import {
   detailsEntryIn,
@@ -184,7 +185,9 @@ class JobStart {
     return this.#markStarted(start).catch(skipDetails)
   }
 
-  #markStarted({ conditions, then }: Transaction): Promise<Outcome> {
+  /** This cannot be undone: from then on, a retry is told to run without a write that would reveal it. */
+  async #markStarted({ conditions, then }: Transaction): Promise<Outcome> {
+    if (this.#caller.cancelled) throw this.#store.errorOf(CANCELED)
     const { idKey: key, namedKey, request } = this.#job
     const marks = [putStep({ key, value: STARTED, lease: request.lease })]
     // If this try is canceled now, it must not withdraw one key without the other.

@@ -11,6 +11,7 @@ import { stepResultsOf } from '../../../wire/transaction.ts'
 import type { CommandResult, KeyEntry, Operation, Transaction } from '../../../wire/types.ts'
 import { commandOf, NO_SESSION } from '../../../wire/unary/header.ts'
 import { DEFAULT_MAX_RESPONSE_BYTES } from '../../../wire/unary/writes.ts'
+import { GracePeriods } from '../../queue/grace-periods.ts'
 import type { Outcome, QueueHost } from '../../queue/host.ts'
 
 /** Ends a call of the Locks service. */
@@ -53,6 +54,7 @@ export class LockStore implements QueueHost {
   })
   readonly replica: Replica
   readonly clock: Clock
+  readonly gracePeriods: GracePeriods
   readonly #deps: LockStoreDeps
   readonly #waits = new Set<(error: Error) => void>()
   #leaderless: Timer | undefined
@@ -61,6 +63,7 @@ export class LockStore implements QueueHost {
     this.#deps = deps
     this.replica = deps.replica
     this.clock = deps.clock
+    this.gracePeriods = new GracePeriods(deps.clock)
     deps.replica.events.status.observe(({ leader }) => this.#followLeader(leader))
   }
 

@@ -73,7 +73,7 @@ export class EtcdQueue {
     const leaseId = lease === 0n ? await this.#grant(caller) : lease
     const waiter = await this.#queue.join(leaseId, value ?? NO_BYTES, caller, (existing) => value ?? existing)
     if (typeof waiter === 'string') throw NAME_TAKEN
-    return waiter
+    return { ...waiter, isAnonymous: lease === 0n }
   }
 
   /**
@@ -158,9 +158,11 @@ export function isWaiter({ key, lease }: KeyEntry): boolean {
   return lease !== 0n && (suffix === lease.toString(16) || suffix === String(lease))
 }
 
-function hostOf({ replica, store }: EtcdNode): QueueHost {
+function hostOf({ clock, gracePeriods, replica, store }: EtcdNode): QueueHost {
   return {
     replica,
+    clock,
+    gracePeriods,
     errors,
     errorOf: (refusal, caller) => errorOf(refusal, hasCredentials(caller)),
     read: (request, caller) => store.read(request, caller),

@@ -238,6 +238,7 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
     if (!response.writableFinished) cancelListener?.()
   })
   const account = accountOf(request)
+  const { socket } = request
   return {
     account,
     address: account?.address,
@@ -248,6 +249,10 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
     traceHeaders: headersOf(request),
     get cancelled() {
       return response.destroyed
+    },
+    // An HTTP client cancels by closing its connection, so only an error shows that it broke.
+    get disconnected() {
+      return Boolean(socket?.errored)
     },
     onCancel: (listener) => void (cancelListener = listener),
   }
@@ -474,6 +479,10 @@ class LocalCall extends CountedCall implements UnaryCall {
 
   get cancelled(): boolean {
     return this.#caller.cancelled === true
+  }
+
+  get disconnected(): boolean {
+    return this.#caller.disconnected === true
   }
 
   onCancel(listener: () => void): void {
