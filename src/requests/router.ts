@@ -163,7 +163,7 @@ export class Router implements Completion {
     const { leader: forwardedTo, method } = request
     const { code, leader, notExecuted } = error
     const isInDoubt = request.index > 0 && code === 'UNAVAILABLE' && !notExecuted && error !== INTERNAL_ERROR
-    if (isInDoubt && request.outlivesCall) return this.#outcomes.deposed(request, error)
+    if (isInDoubt && this.#resender.mayWaitForOutcome(request)) return this.#outcomes.deposed(request, error)
     if (request.caller.cancelled === true && method.kind !== 'read') return this.#finish(request, error)
     if (forwardedTo === undefined && code === 'NOT_LEADER' && leader !== undefined && mayForward(request))
       return this.#forward(request, leader)
@@ -173,7 +173,6 @@ export class Router implements Completion {
     if (method.kind === 'read' && this.#hasUserChanged(request)) return this.#attempt(request)
     if (error === INTERNAL_ERROR) return this.#finish(request, error)
     if (isNoLeaderError(error, method.kind === 'read')) this.#resender.add(request, error)
-    else if (isInDoubt && this.#resender.mayWait(request)) this.#outcomes.deposed(request, error)
     else this.#finish(request, error)
   }
 

@@ -228,6 +228,30 @@ export const JOBS: readonly Mutant[] = [
     caughtBy: tests('api/balsa/locks.slow'),
   },
   {
+    name: 'lock-service-expired-call-keeps-lock',
+    mistake: 'A call that expires during a failover never learns that it has joined the queue',
+    edits: [
+      {
+        file: 'src/api/queue/blocking-caller.ts',
+        find: 'needsOutcome = true',
+        replace: 'needsOutcome = false',
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'lock-service-disconnection-loses-place',
+    mistake: 'A broken connection counts as a cancellation',
+    edits: [
+      {
+        file: 'src/api/queue/grace-periods.ts',
+        find: 'GRACE_PERIOD_MS = 5000',
+        replace: 'GRACE_PERIOD_MS = 0',
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
     name: 'lock-service-extra-permit',
     mistake: 'The Locks service admits one holder too many',
     edits: [

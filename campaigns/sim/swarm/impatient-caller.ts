@@ -17,6 +17,9 @@ const TTL_MS = 600_000
 const PAUSE_MS = 200
 const RECONNECT_MS = 1000
 
+/** This many calls expire after the faults have ended, when no restart can excuse their keys. */
+const LATE_CALLS = 12
+
 /**
  * A program with one long-lived lease, which calls `Lock` once for each name. If its deadline passes or it disconnects,
  * the lock must eventually be free. After a disconnection, its place must last long enough to reconnect.
@@ -26,6 +29,7 @@ export class ImpatientCaller extends Contender {
   readonly #abandoned = new Map<string, () => boolean>()
   #lease = 0n
   #names = 0
+  #lateCalls = 0
   #isDone = false
 
   get isServed(): boolean {
@@ -42,7 +46,7 @@ export class ImpatientCaller extends Contender {
         this.#lease ||= BigInt((await this.client.lease({ ttlMs: TTL_MS })).id)
         const name = `${UNTRACKED_PREFIX}impatient ${++this.#names}`
         const node = this.rng.pick(this.world.nodes)
-        if (this.world.isInjectingFaults) this.#expire(name, node)
+        if (this.world.isInjectingFaults || this.#lateCalls++ < LATE_CALLS) this.#expire(name, node)
         else await this.#disconnect(name, node)
       } catch (error) {
         if (!(error instanceof BalsaError)) throw error
@@ -59,6 +63,10 @@ export class ImpatientCaller extends Contender {
         return void this.world.writeAsRoot({ type: 'delete', key: Buffer.from(key) })
       this.count('service calls expired')
       this.#abandoned.set(key, mayStay)
+      // The planned faults rarely strike while the call's write is still in flight.
+      const { isInjectingFaults, leader, network } = this.world
+      if (!this.#isDone && leader !== undefined && this.rng.chance(isInjectingFaults ? 0.05 : 0.5))
+        network.reset(node.id, leader)
     })
     this.process.clock.after(this.rng.exponential(this.rng.pick([1, 1, 30])), () => call.end())
   }
