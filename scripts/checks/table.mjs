@@ -78,6 +78,8 @@ export const CHECKS = [
   check('etcd-suites', 1200, "failures in etcd's and Kubernetes' own tests", campaign('compat etcdctl etcd kubernetes'), { gate: 'change', needs: ['go', 'etcd'] }),
   check('browser', 80, 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
   check('packages', 205, 'packages and examples that fail once installed', 'npm test -- test/packages examples/ --timeout 400'),
+  check('example-effects', 180, 'examples that repeat or lose work after a fault', 'npm test -- test/example-effects --timeout 900', { gate: 'change' }),
+  check('released-examples', 360, "changes in what the last release's examples do", campaign('released-examples'), { gate: 'change' }),
   check('site', 240, 'broken links, search and layout on the website', 'npm test -- test/site --timeout 900', { gate: 'change', needs: ['chromium'], usesOwnNode: true }),
   check('release', 900, 'executables and packages that fail once downloaded', campaign('release'), { gate: 'change', needs: ['qemu', 'systemd', 'lintian'], usesOwnNode: true, needsCommit: true }),
   check('docker', 600, 'bugs in the image and the Compose files', 'bash .ci/docker', { usesOwnNode: true }),
