@@ -92,13 +92,15 @@ export class TaskRunner extends Contender {
 
   // ---- calls ----
 
-  #callAnything(): Promise<unknown> {
+  async #callAnything(): Promise<unknown> {
     const roll = this.rng.below(100)
     if (roll < 15) return this.#lock()
     if (roll < 27) return this.#lead()
     const job = this.#board.pickJob(this.rng)
     if (roll >= 80 && job.isDoneSince(this.world.ledger.revision)) return this.#skipJob(job)
-    return roll < 37 ? this.#runOldJob(job).catch(ignoreBalsaError) : this.#runJob(job)
+    if (roll < 37) return this.#runOldJob(job).catch(ignoreBalsaError)
+    // An application that gets an error tries again, which is when finished work would be repeated.
+    return (await this.#runJob(job)) || this.#runJob(job)
   }
 
   #newCall(target: CallTarget): WatchedCall {
@@ -232,7 +234,7 @@ export class TaskRunner extends Contender {
     const run = call.taskStarted(turn, style)
     let workMs = rng.exponential(WORK_MS)
     if (world.isInjectingFaults && rng.chance(0.6)) {
-      const { happen, isLong } = rng.weighted(this.#mishapsOf(call, turn), ({ weight }) => weight)
+      const { happen, isLong } = rng.weighted(this.#mishapsOf(call, run), ({ weight }) => weight)
       // Some come just too late, while the library records the job or releases the lock.
       this.#disturbIn(rng.chance(0.8) ? rng.between(0, workMs) : workMs + rng.exponential(5), happen)
       if (isLong) workMs += call.ttlMs
@@ -257,7 +259,7 @@ export class TaskRunner extends Contender {
     return run
   }
 
-  #mishapsOf(call: WatchedCall, { key }: Turn): Mishap[] {
+  #mishapsOf(call: WatchedCall, { turn: { key }, style }: TaskRun): Mishap[] {
     const { name, rng, world } = this
     const { access, quotas } = this.#swarm
     const { job } = call.target
@@ -271,10 +273,12 @@ export class TaskRunner extends Contender {
     const hasQuota = job !== undefined && world.plan.swarm!.features.has('quotas')
     return [
       { weight: 1, happen: () => call.abortWait() },
-      { weight: 3, happen: () => call.stop() },
+      { weight: job ? 8 : 3, happen: () => call.stop() },
       { weight: 3, happen: () => this.#replaceClient() },
       { weight: 1, happen: die },
       { weight: 1, happen: () => this.stall(longMs) },
+      // Like a migration that blocks the event loop, and then goes on.
+      { weight: job && style === 'plain' ? 15 : 0, happen: () => this.stall(call.ttlMs), isLong: true },
       { weight: 2, happen: () => this.#cutOff(longMs), isLong: rng.chance(0.5) },
       { weight: job ? 6 : 0, happen: takeRecordKey },
       { weight: hasQuota ? 4 : 0, happen: () => quotas!.fill(job!.id + rng.pick(['', '/']), longMs) },
