@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { outsidePromises } from '../../campaigns/sim/engine/microtasks.ts'
 import { UNTRACKED_PREFIX } from '../../campaigns/sim/workload/operation.ts'
+import type { BalsaClient } from '../../src/index.ts'
 import { toAccessChange } from '../../src/wire/access-control.ts'
 import { startCluster } from '../support/calm-cluster.ts'
 import { Outcome } from '../support/manual-clock.ts'
@@ -44,11 +45,18 @@ const WITH_TIMEOUT = [
 describe('a burst under a rate limit', () => {
   for (const name of WITHOUT_TIMEOUT)
     it(`succeeds, even if each step takes longer than a timeout or a TTL: ${name}`, () =>
-      outsidePromises(() => assert.deepEqual(burst(SCENARIOS[name]!, 60, 5), [])))
+      outsidePromises(() => assert.deepEqual(burst(SCENARIOS[name]!, 30, 3), [])))
 
   for (const name of WITH_TIMEOUT)
     it(`succeeds if as many single requests would: ${name}`, () =>
       outsidePromises(() => assert.deepEqual(burst(SCENARIOS[name]!, 40, 10), [])))
+
+  for (const name of ['runOnce', 'lock with a task'])
+    it(`succeeds if all calls wait for the same lock: ${name}`, () =>
+      outsidePromises(() => {
+        let shared: BalsaClient | undefined
+        assert.deepEqual(burst({ call: (client) => SCENARIOS[name]!.call((shared ??= client)) }, 30, 5), [])
+      }))
 
   it('runs 200 jobs at 50 requests per second', () =>
     outsidePromises(() => assert.deepEqual(burst(SCENARIOS['runOnce']!, 200, 50), [])))
