@@ -9,6 +9,7 @@ import { resultOf } from './promise.ts'
 import type { Requests } from './requests.ts'
 import type { WatchedChange } from './results.ts'
 import { keyRange, type Range, rangeToRead } from './scan.ts'
+import { paced } from './pacing.ts'
 import { checkDate, queryTimes, TimesCall } from './times.ts'
 import { MIN_SILENCE_MS, type Watch } from './watch.ts'
 
@@ -45,7 +46,7 @@ interface Query {
   readonly untilMs: number | undefined
   readonly fromRevision: number | undefined
   readonly toRevision: number | undefined
-  readonly timeoutMs: number
+  readonly timeoutMs: number | undefined
   readonly signal: AbortSignal | undefined
 }
 
@@ -67,7 +68,7 @@ function checkQuery(deps: ClientDeps, range: Range, options: ChangesOptions): Qu
     untilMs: until === undefined ? undefined : checkDate('until', until),
     fromRevision: fromRevision === undefined ? undefined : checkCount('fromRevision', fromRevision),
     toRevision: toRevision === undefined ? undefined : checkCount('toRevision', toRevision),
-    timeoutMs: checkTimeout(timeoutMs ?? deps.timeoutMs),
+    timeoutMs: timeoutMs === undefined || timeoutMs === null ? undefined : checkTimeout(timeoutMs),
     signal: signalOf(options),
   }
   if ((since === undefined) === (fromRevision === undefined))
@@ -84,7 +85,7 @@ function checkQuery(deps: ClientDeps, range: Range, options: ChangesOptions): Qu
 }
 
 async function* readChanges(deps: ClientDeps, query: Query): AsyncGenerator<WatchedChange> {
-  const { range, signal, timeoutMs } = query
+  const { range, signal, timeoutMs = deps.timeoutMs } = query
   const { first, last } = await revisionsOf(deps, query)
   if (first > last) return
   const options = { fromRevision: first, previous: true, times: true, timeoutMs: MIN_SILENCE_MS, signal }
@@ -145,8 +146,10 @@ async function revisionsOf(
   const call = new TimesCall(requests, query)
   // Reading one key of the range also checks the permission for all of it, even if there turn out to be no changes.
   const probe = { ...WHOLE_RANGE, ...namespace.range(query.range), limit: 1, keysOnly: true }
+  // In a burst, the watches of the earlier calls use up a rate limit ahead of this read.
+  const options = query.timeoutMs === undefined ? paced(call.nextOptions()) : call.nextOptions()
   const { revision: current } = await new Promise<ReadResult>((resolve, reject) =>
-    requests.read('changes', [], probe, call.options, resolve, reject),
+    requests.read('changes', [], probe, options, resolve, reject),
   )
   // A caller that has seen everything continues with the next revision.
   if ((toRevision ?? 0) > current || (fromRevision ?? 0) > current + 1) {
@@ -175,7 +178,7 @@ async function isHistoryComplete(requests: Requests, call: TimesCall, current: n
   const { spans, compactedRevision } = await queryTimes(
     requests,
     { revisions: [EMPTY_REVISION + 1] },
-    call.options,
+    call.nextOptions(),
   )
   return spans.length > 0 && compactedRevision <= EMPTY_REVISION
 }

@@ -14,6 +14,7 @@ import {
 } from '../wire/times.ts'
 import type { KeyEntry } from '../wire/types.ts'
 import { checkArray, checkOptions, checkRevision, checkTimeout, type ReadOptions } from './arguments.ts'
+import { paced } from './pacing.ts'
 import { promiseOf } from './promise.ts'
 
 /** The period in which a revision was written, by the leader's clock. */
@@ -151,7 +152,7 @@ export async function readWithTimes(
   const call = new TimesCall(requests, options)
   const atMs = checkAt(options)
   const { revision } = atMs === undefined ? options : await call.pointAt(atMs, 'revision')
-  const result = await read({ ...call.options, revision })
+  const result = await read({ ...call.nextOptions(), revision })
   if (!times) return result
   const revisions = result.entries.flatMap((entry) =>
     entry ? [entry.createRevision, entry.modRevision] : [],
@@ -179,25 +180,35 @@ export function checkDate(label: string, date: Date): number {
   throw new InvalidArgumentError(`${label} must be a valid Date, not ${inspect(date)}`)
 }
 
+/** A request needs some time even if the earlier ones have spent the call's timeout waiting for a rate limit. */
+const MIN_PACED_TIMEOUT_MS = 1000
+
 /** @internal The lookups of one call, which share its timeout. */
 export class TimesCall {
   readonly #requests: TimesSource
   readonly #options: TimesOptions
   readonly #timeoutMs: number
   readonly #startedAt: number
+  readonly #hasOwnTimeout: boolean
+  #hasBegun = false
 
   constructor(requests: TimesSource, { timeoutMs, signal, consistency }: TimesOptions = {}) {
     this.#requests = requests
     this.#options = { signal, consistency }
     this.#timeoutMs = checkTimeout(timeoutMs ?? requests.timeoutMs)
+    this.#hasOwnTimeout = timeoutMs !== undefined
     this.#startedAt = requests.clock.now()
   }
 
-  /** The options for the call's next request. */
-  get options(): TimesOptions {
+  /** The options for the call's next request. All but the first wait out a rate limit, unless the call sets a timeout. */
+  nextOptions(): TimesOptions {
     const { clock, waitsForRateLimit } = this.#requests
     const elapsedMs = waitsForRateLimit ? 0 : Math.floor(clock.now() - this.#startedAt)
-    return { ...this.#options, timeoutMs: Math.max(1, this.#timeoutMs - elapsedMs) }
+    const isPaced = this.#hasBegun && !this.#hasOwnTimeout
+    this.#hasBegun = true
+    const minMs = isPaced ? Math.min(MIN_PACED_TIMEOUT_MS, this.#timeoutMs) : 1
+    const options = { ...this.#options, timeoutMs: Math.max(minMs, this.#timeoutMs - elapsedMs) }
+    return isPaced ? paced(options) : options
   }
 
   /** The known spans of any number of revisions, in ascending order. */
@@ -228,7 +239,7 @@ export class TimesCall {
   }
 
   #query(query: TimesQuery): Promise<TimesResult> {
-    return queryTimes(this.#requests, query, this.options)
+    return queryTimes(this.#requests, query, this.nextOptions())
   }
 }
 

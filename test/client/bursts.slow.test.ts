@@ -40,6 +40,9 @@ const WITH_TIMEOUT = [
   'forgetJob',
   'leaderOf',
   'watchLeader',
+  'changes',
+  'get at a time',
+  'get with times',
 ]
 
 describe('a burst under a rate limit', () => {

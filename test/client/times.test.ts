@@ -150,7 +150,7 @@ describe('a lookup of times', () => {
     )
     nowMs = 600
     assert.deepEqual(
-      calls.map(({ options }) => options.timeoutMs),
+      calls.map((call) => call.nextOptions().timeoutMs),
       [400, 1000],
     )
   })
