@@ -5,6 +5,7 @@ import { ELECTIONS } from './table/elections.ts'
 import { FAST_WRITES } from './table/fast-writes.ts'
 import { GUARDS } from './table/guards.ts'
 import { COMPACTION } from './table/history.ts'
+import { IMPAIRMENTS } from './table/impairments.ts'
 import { JOBS } from './table/jobs.ts'
 import { LEASE_READS } from './table/lease-reads.ts'
 import { LEASES } from './table/leases.ts'
@@ -49,6 +50,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...LEASES,
   ...JOBS,
   ...ADDRESSES,
+  ...IMPAIRMENTS,
   ...PERMISSIONS,
   ...TOKENS,
   ...SERVING,

@@ -15,6 +15,7 @@ import { type Observer, World } from './world.ts'
 import { MAX_TTL_MS } from './workload/lease-holder.ts'
 import { expectSlowLeaderToLeave } from './swarm/leadership.ts'
 import { Rng } from './engine/rng.ts'
+import { ImpairedMinority } from './swarm/impaired-minority.ts'
 import { failLeader } from './swarm/interrupted-writes.ts'
 import { ReadBursts } from './workload/read-bursts.ts'
 import { skewWallClocks, writeWithoutRecentStamp } from './swarm/wall-clocks.ts'
@@ -141,6 +142,8 @@ class Run {
     this.#expectTimes()
     this.#expectAgreement()
     this.#expectWatchersCaughtUp()
+    if (world.plan.swarm?.features.has('impaired-minority') && world.breach === undefined)
+      new ImpairedMinority(world).expectProgress()
     this.#expectLinearizable()
     return this.#result(performance.now() - startedAt)
   }

@@ -69,6 +69,14 @@ const ROWS = {
     text: ({ entries }) => `catching up: ${entries} log entries behind the leader`,
     effect: 'The node is not ready, and is not chosen as the leader.',
   },
+  stalled: {
+    shownIn: 'health',
+    fails: 'replication',
+    text: ({ entries, store }) =>
+      `connected, but a write to its ${store} hangs: ${entries} log entries behind`,
+    effect: 'The node is not ready, and sends its clients to other nodes.',
+    remedy: "Check the stalled node's disk and kernel log. If the disk has failed, replace the node.",
+  },
   'disk low': {
     shownIn: 'health',
     etcdAlarm: 'NOSPACE',
@@ -93,7 +101,7 @@ const ROWS = {
   },
   'disk slow': {
     shownIn: 'conditions',
-    text: ({ writeMs }) => `a write to the log took ${formatElapsed(writeMs)}`,
+    text: ({ writeMs, store = 'log' }) => `a write to the ${store} took ${formatElapsed(writeMs)}`,
     effect: 'Writes wait for this node if the majority needs it.',
     remedy: 'Stop other heavy users of the slow disk, or move the node to a faster one.',
   },

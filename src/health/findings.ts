@@ -14,7 +14,9 @@ export type FindingKind = keyof Facts
 export type DataAlarm = Finding<'alarm' | 'two clusters'>
 
 /** Why a node has not caught up or taken its role. */
-export type NotReady = Finding<'behind' | 'no commit index' | 'not a voter' | 'probing' | 'two clusters'>
+export type NotReady = Finding<
+  'behind' | 'stalled' | 'no commit index' | 'not a voter' | 'probing' | 'two clusters'
+>
 
 type NoFacts = object
 
@@ -23,10 +25,11 @@ interface Facts {
   unreachable: { detail: string | undefined }
   connected: { node: string; cause: 'noData' | 'notMember' | 'statusRefused' | 'statusPending' }
   behind: { entries: number }
+  stalled: { store: 'log' | 'state'; entries: number }
   'disk low': { freeBytes: number }
   'no writes': NoFacts
   'memory low': { node: string; limitBytes: number }
-  'disk slow': { writeMs: number }
+  'disk slow': { writeMs: number; store?: 'state' }
   'link slow': { links: readonly { peer: string; roundTripMs: number }[] }
   quota: NoFacts
   'rate limit': { client: string }

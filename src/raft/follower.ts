@@ -46,7 +46,10 @@ export class Follower implements RoleBehavior {
     // the disk.
     const due = this.#ticksSinceLeader >= this.#electionTimeout && !durability.busy
     if (due) this.#state.transferring = undefined
-    return due && this.#state.mayLead ? 'preCandidate' : undefined
+    if (due && this.#state.mayLead) return 'preCandidate'
+    // A node that cannot campaign must not go on naming a leader that may be long gone.
+    if (this.#ticksSinceLeader >= this.#electionTimeout && this.#state.leader !== undefined) this.leave()
+    return undefined
   }
 
   receive(message: Message): Transition {

@@ -68,6 +68,8 @@ export interface Heartbeat extends Envelope {
   readonly stopVerdict?: string
   /** Not part of Raft: the leader refuses writes for lack of disk space. */
   readonly isOutOfSpace?: true
+  /** Not part of Raft: the leader's own state lags behind its log. */
+  readonly isBehind?: true
 }
 
 export interface HeartbeatReply extends Envelope {

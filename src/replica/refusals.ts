@@ -40,6 +40,11 @@ export function notApplied(): ErrorDetail {
   )
 }
 
+/** This node is stale, and no leader has executed the request or ever will. */
+export const STALE_NODE: ErrorDetail = Object.freeze(
+  refusal('UNAVAILABLE', 'this node is not keeping up with the cluster: use another node'),
+)
+
 /** A snapshot has replaced the state that was being read. */
 export function stateReplaced(): ErrorDetail {
   return refusal('UNAVAILABLE', "a snapshot replaced this node's state during the read: try again")

@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../clock.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { Request } from './request.ts'
-import { tooBusy } from '../replica/refusals.ts'
+import { STALE_NODE, tooBusy } from '../replica/refusals.ts'
 import { commandSize } from '../wire/command.ts'
 import type { Command } from '../wire/types.ts'
 
@@ -15,6 +15,12 @@ export const NO_LEADER_TIMEOUTS = 3
 /** The limit on the wait for the outcome of a write that outlives its call, in milliseconds. */
 const MAX_OUTCOME_WAIT_MS = 600_000
 
+/**
+ * A stale node holds a request for only this many milliseconds if its client would try another node. etcd's client
+ * makes 100 attempts, which must outlast an election even if all nodes are stale.
+ */
+const STALE_WAIT_MS = 250
+
 /** The delay between attempts while the leader stays the same, in milliseconds. */
 const RETRY_DELAY_MS = 25
 
@@ -23,7 +29,7 @@ export const MAX_HELD_REQUESTS = 16_384
 export const MAX_HELD_BYTES = 64 * 1024 * 1024
 
 export interface ResenderDeps {
-  readonly replica: Pick<Replica, 'events' | 'isStopping' | 'status'> & {
+  readonly replica: Pick<Replica, 'events' | 'isStale' | 'isStopping' | 'status'> & {
     readonly servingGuard: Pick<Replica['servingGuard'], 'refusal'>
   }
   readonly clock: Clock
@@ -93,6 +99,11 @@ export class Resender {
     this.#hold({ request, error, bytes: sizeOf(request) })
   }
 
+  #shouldMove({ caller, startedAt }: Request): boolean {
+    const { clock, replica } = this.#deps
+    return caller.triesOtherNodes === true && replica.isStale && clock.now() - startedAt >= STALE_WAIT_MS
+  }
+
   #hold(held: HeldRequest): void {
     this.#waiting.push(held)
     this.#bytes += held.bytes
@@ -108,6 +119,7 @@ export class Resender {
       const { error, request } = held
       try {
         if (!this.mayWait(request)) this.#actions.giveUp(request, error)
+        else if (this.#shouldMove(request)) this.#actions.giveUp(request, STALE_NODE)
         // A stale read needs no leader, only a node that has begun to serve.
         else if (hasLeader || request.method.kind === 'read') this.#actions.attempt(request)
         else this.#hold(held)

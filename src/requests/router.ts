@@ -11,7 +11,7 @@ import { LargeRead, type LargeReadDeps } from './large-read.ts'
 import { type Completion, type Method, Request, type Responder, type RequestListener } from './request.ts'
 import type { CallerIdentity } from '../kv/access/identity.ts'
 import { type ErrorHandler, rethrow } from '../error-handler.ts'
-import { notApplied, tooBusy } from '../replica/refusals.ts'
+import { notApplied, STALE_NODE, tooBusy } from '../replica/refusals.ts'
 import { TakeoverQueue } from './takeover-queue.ts'
 import { OutcomeTracker, type OutcomeTrackerDeps } from './outcome-tracker.ts'
 import { Resender, type ResenderDeps } from './resender.ts'
@@ -134,6 +134,8 @@ export class Router implements Completion {
     const isRemote = role !== 'leader' && !transferring && request.method.kind === 'command'
     const leader = isRemote && mayForward(request) ? replica.leaderHint() : undefined
     if (leader === undefined) return request.method.execute(request, this.#node)
+    // This node would not see the write applied, and could only report an unknown outcome.
+    if (replica.isStale && request.caller.isNode !== true) return this.#finish(request, STALE_NODE)
     this.#forward(request, leader)
   }
 

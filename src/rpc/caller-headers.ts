@@ -27,6 +27,11 @@ export function needsLeader(headers: Pick<Headers, 'get'>): boolean {
   return headers.get('hasleader') === 'true'
 }
 
+/** True for etcd's Go client, which spreads its calls over all endpoints, and retries. It sets this header. */
+export function triesOtherNodes(headers: Pick<Headers, 'get'>): boolean {
+  return headers.get('client-api-version') !== undefined
+}
+
 /** The request's W3C trace context; undefined if it is missing or invalid. */
 export function traceIn(headers: Pick<Headers, 'get'>): TraceContext | undefined {
   const traceparent = headers.get('traceparent')

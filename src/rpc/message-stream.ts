@@ -103,6 +103,8 @@ export interface Caller extends TracedCaller {
   readonly deadline?: number
   /** True if the client wants to fail fast when there is no leader, as etcd clients can request. */
   readonly needsLeader?: boolean
+  /** True if the client repeats a refused request at another node by itself. */
+  readonly triesOtherNodes?: boolean
   /** True if the client is no longer waiting for the response, so a read can stop. Default: unknown. */
   readonly cancelled?: boolean
   /** True if the call was canceled only because its connection ended, so the client may repeat it. */

@@ -12,6 +12,7 @@ import {
   needsLeader,
   traceIn,
   tagIn,
+  triesOtherNodes,
 } from './caller-headers.ts'
 import { type ClientAccount, type ClientAccounts, nextConnectionNumber } from './client-accounts.ts'
 import { handlersOf } from './grpc-js-handlers.ts'
@@ -448,6 +449,7 @@ class ClientConnection implements AcceptedConnection {
       isNode: forwarded && isFromNode(headers),
       isLocal: isLocalCall(this.#incoming.socket, headers),
       needsLeader: needsLeader(headers),
+      triesOtherNodes: triesOtherNodes(headers),
       trace: traceIn(headers),
       traceHeaders: headers,
       encoding: headers.get('grpc-encoding') ?? 'identity',

@@ -75,6 +75,7 @@ export interface UnaryContext {
   readonly isNode: boolean
   readonly isLocal: boolean
   readonly needsLeader: boolean
+  readonly triesOtherNodes: boolean
   readonly trace: TraceContext | undefined
   readonly traceHeaders?: Caller['traceHeaders']
   /** Maximum size of the request message, in bytes. */
@@ -157,6 +158,10 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
 
   get traceHeaders(): Caller['traceHeaders'] {
     return this.#context.traceHeaders
+  }
+
+  get triesOtherNodes(): boolean {
+    return this.#context.triesOtherNodes
   }
 
   get needsLeader(): boolean {

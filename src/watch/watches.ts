@@ -42,8 +42,8 @@ export interface WatchesDeps {
   readonly maxWatches?: number | undefined
   /** The memory for events that clients have not read yet, in bytes. Default: unlimited. */
   readonly maxBytes?: number | undefined
-  /** True if this node knows a leader, and so would learn of new changes. */
-  isCurrent(): boolean
+  /** True if this node may be missing changes. A watch then ends once it has all that this node has. */
+  isStale(): boolean
   /**
    * False if this node lacks the cluster's data or was removed. Watches then end, and their clients move to another
    * node.
@@ -76,6 +76,8 @@ export interface WatchSink<Message = Uint8Array> {
   readonly congested: boolean
   /** Absent if the watch has no stream of its own. */
   readonly output?: WatchOutput
+  /** True if the client pauses before it reconnects, so that a stale node may end a new watch immediately. */
+  readonly backsOff?: boolean
   send(message: Message): void
   /** Ends the watch, after all messages sent so far. */
   end(): void
@@ -243,6 +245,12 @@ export class Watches {
     else this.applied()
   }
 
+  /** Ends the watches without waiting for their next progress message. */
+  becameStale(): void {
+    for (const connection of this.#connections.values()) this.#due.add(connection)
+    this.#tasks.progress.schedule()
+  }
+
   /** Ends all watches, including later ones, because the node is stopping. Their clients resume on another node. */
   close(): void {
     this.#isClosed = true
@@ -380,6 +388,7 @@ export class Watches {
 
   #assignPass(watcher: Watcher): void {
     const { from } = watcher
+    if (watcher.sink.backsOff === true && this.#mustMove(from)) return this.#end(watcher)
     if (
       comparePositions(from, this.#head) === 0 &&
       lostChanges(from.next, this.#deps.state.machine) === undefined
@@ -387,6 +396,11 @@ export class Watches {
       return this.#goLive(watcher, progressMessageFor(from.next - 1))
     this.#transfer(watcher, this.#passAt(from) ?? this.#addPass(new Pass(from)))
     this.#wakePasses()
+  }
+
+  /** A stale node still serves its history, like a stale read. */
+  #mustMove(position: WatchPosition): boolean {
+    return this.#deps.isStale() && comparePositions(position, this.#head) >= 0
   }
 
   // ---- the live pass ----
@@ -564,10 +578,7 @@ export class Watches {
     return added.watchers
   }
 
-  /**
-   * Sends progress messages to idle watchers. A node without a leader sends none, so that clients move to another
-   * node.
-   */
+  /** Sends progress messages to idle watchers. A stale node ends their watches instead. */
   *#sendProgress(): Steps {
     let last = { revision: 0, messageIn: progressMessageFor(0) }
     for (const connection of this.#due) {
@@ -576,7 +587,8 @@ export class Watches {
         const { pass, sink, isIdle } = watcher
         // The client may always have other responses queued. That must not stall a watch forever.
         if (pass === undefined && !this.#budget.isWaiting(watcher)) this.#drained(watcher)
-        else if (this.#deps.isCurrent() && this.#checkAccess(watcher)) {
+        else if (pass !== undefined && this.#mustMove(pass.position)) this.#end(watcher)
+        else if (this.#checkAccess(watcher)) {
           watcher.isIdle = true
           const sentUpTo = pass?.sentUpTo ?? watcher.from.next - 1
           const revision = Math.max(watcher.told, Math.min(sentUpTo, this.#deps.state.machine.revision))

@@ -80,6 +80,7 @@ function writeMessage(writer: Writer, message: Message): void {
       if (message.fullCommit !== undefined) writer.optionalUint(5, message.fullCommit)
       if (message.isOutOfSpace) writer.optionalBool(6, true)
       if (message.stopVerdict !== undefined) writer.bytes(7, Buffer.from(message.stopVerdict))
+      if (message.isBehind) writer.optionalBool(8, true)
       break
     case 'heartbeatReply':
       writer.optionalUint(1, message.readContext)
@@ -228,19 +229,20 @@ function readBody(envelope: Envelope, field: number, body: Reader): Message {
     }
     case BODY_FIELD.heartbeat: {
       const verdicts: Uint8Array[] = []
-      const [leaderCommit, readContext, leaseFrom, isNews, fullCommit, isOutOfSpace] = readNumbers(
+      const [leaderCommit, readContext, leaseFrom, isNews, fullCommit, isOutOfSpace, isBehind] = readNumbers(
         body,
         0x3a,
         verdicts,
       )
       if (isNews !== 0) return { type: 'heartbeat', from, to, term, leaderCommit, readContext, isNews: true }
       const heartbeat = { type: 'heartbeat', from, to, term, leaderCommit, readContext } as const
-      if (leaseFrom + fullCommit + isOutOfSpace + verdicts.length === 0) return heartbeat
+      if (leaseFrom + fullCommit + isOutOfSpace + isBehind + verdicts.length === 0) return heartbeat
       return {
         ...heartbeat,
         ...(leaseFrom > 0 && { leaseFrom }),
         ...(fullCommit > 0 && { fullCommit }),
         ...(isOutOfSpace > 0 && { isOutOfSpace: true }),
+        ...(isBehind > 0 && { isBehind: true }),
         ...(verdicts.length > 0 && { stopVerdict: Buffer.from(verdicts.at(-1)!).toString() }),
       }
     }
@@ -284,15 +286,15 @@ function readVoteReply(envelope: Envelope, type: RequestVoteReply['type'], body:
 }
 
 /**
- * Reads varint fields 1 to 6 of a message. Any commands in the field with the tag `commandsTag` are copied into
+ * Reads varint fields 1 to 6 and 8 of a message. Any commands in the field with the tag `commandsTag` are copied into
  * `commands`.
  */
 function readNumbers(
   body: Reader,
   commandsTag = 0,
   commands: Uint8Array[] = [],
-): [number, number, number, number, number, number] {
-  const numbers: [number, number, number, number, number, number] = [0, 0, 0, 0, 0, 0]
+): [number, number, number, number, number, number, number] {
+  const numbers: [number, number, number, number, number, number, number] = [0, 0, 0, 0, 0, 0, 0]
   for (let tag = body.tag(); tag !== 0; tag = body.tag()) {
     if (tag === 0x08) numbers[0] = body.uint()
     else if (tag === 0x10) numbers[1] = body.uint()
@@ -300,6 +302,7 @@ function readNumbers(
     else if (tag === 0x20) numbers[3] = body.uint()
     else if (tag === 0x28) numbers[4] = body.uint()
     else if (tag === 0x30) numbers[5] = body.uint()
+    else if (tag === 0x40) numbers[6] = body.uint()
     else if (tag === commandsTag) {
       assertRoom(commands.length, 'commands')
       commands.push(new Uint8Array(body.bytes()))

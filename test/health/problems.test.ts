@@ -94,6 +94,7 @@ describe('the list of problems', () => {
       'no writes': ['balsa_disk_low'],
       'disk slow': ['balsa_log_write_duration_seconds', 'balsa_log_write_running_seconds'],
       'link slow': ['balsa_condition{kind=~"disk slow|link slow"}'],
+      stalled: ['balsa_ready == 0'],
       behind: ['balsa_ready == 0'],
       'rate limit': ['balsa_rate_limit_usage_ratio'],
       'memory low': ['balsa_memory_low'],

@@ -54,13 +54,21 @@ const SITUATIONS: Readonly<Record<FindingKind, readonly Situation[]>> = {
     { view: { notServing: { kind: 'connected', node: 'n1', cause: 'notMember' } }, effects: ['state'] },
   ],
   behind: [{ view: { notReady: { kind: 'behind', entries: 5 } }, effects: ['replication'] }],
+  stalled: (['log', 'state'] as const).map((store) => ({
+    view: { notReady: { kind: 'stalled', store, entries: 5 } },
+    effects: ['replication'],
+  })),
   'disk low': [
     { view: { lowSpaceBytes: 1 }, effects: ['NOSPACE'] },
     { view: { lowSpaceBytes: 1, memory, slowWriteMs: 1500 }, effects: ['NOSPACE'] },
   ],
   'no writes': [{ view: { isOutOfSpace: true }, effects: ['NOSPACE'] }],
   'memory low': [{ view: { memory }, effects: ['NOSPACE'] }],
-  'disk slow': [{ view: { slowWriteMs: 1500 } }, { view: { slowness: { kind: 'disk slow', writeMs: 50 } } }],
+  'disk slow': [
+    { view: { slowWriteMs: 1500 } },
+    { view: { checkpointWaitMs: 6000 } },
+    { view: { slowness: { kind: 'disk slow', writeMs: 50 } } },
+  ],
   'link slow': [{ view: { slowness: { kind: 'link slow', links: [{ peer: 'n2', roundTripMs: 400 }] } } }],
   quota: [{ view: { isQuotaRejecting: true } }],
   'rate limit': [{ view: { rateLimited: 'ann' } }],
@@ -181,9 +189,11 @@ for (const kind of Object.keys(CONDITIONS) as FindingKind[]) {
     it('means the same to a client of 0.3.0, and from a node that lists no conditions', async () => {
       for (const situation of SITUATIONS[kind]) {
         const { nodes } = (await observe(situation)).status
-        assert.deepEqual(nodes.map(releasedConditionOf), nodes.map(conditionOf))
+        // Released clients do not know `stalled`, and must not take it for an alarm.
+        const released = (each: string): string => (each === 'stalled' ? 'connected' : each)
+        assert.deepEqual(nodes.map(releasedConditionOf), nodes.map(conditionOf).map(released))
         const older = { reachable: true, health: nodes[0]!.health }
-        assert.equal(conditionOf(older), isShownInHealth(kind) ? kind : 'serving')
+        assert.equal(conditionOf(older), isShownInHealth(kind) ? released(kind) : 'serving')
       }
     })
   })

@@ -76,7 +76,7 @@ async function setUp(maxResponseBytes = Infinity) {
     scheduler: new Scheduler(clock),
     maxBytes: 3 * MIB,
     mayServe: () => true,
-    isCurrent: () => true,
+    isStale: () => false,
     failed: (error) => assert.fail(String(error)),
   })
   const node = { replica: { watches }, budget: { maxResponseBytes }, writeHeader() {} } as unknown as EtcdNode

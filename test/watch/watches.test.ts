@@ -51,7 +51,7 @@ class Fixture {
   readonly clock = new ManualClock()
   replica: Replica
   readonly watches: Watches
-  isCurrent = true
+  isStale = false
 
   private constructor(replica: Replica) {
     this.replica = replica
@@ -61,7 +61,7 @@ class Fixture {
       maxWatches: 1000,
       state: this,
       clock: this.clock,
-      isCurrent: () => this.isCurrent,
+      isStale: () => this.isStale,
       failed: (error) => assert.fail(String(error)),
     })
   }
@@ -393,7 +393,7 @@ describe('watches', () => {
     assert.deepEqual(news.splice(0), Array(4).fill('6 was 5'), 'live ones have it whenever it was compacted')
   })
 
-  it('send progress to idle clients, unless the node knows no leader', async () => {
+  it('send progress to idle clients, and end once the node is stale', async () => {
     const setting = await Fixture.create()
     const { client } = setting.watch({ from: 'x', to: 'y' })
     await setting.clock.advance(PROGRESS_MS)
@@ -401,9 +401,16 @@ describe('watches', () => {
     setting.put('a', '1')
     await setting.clock.advance(PROGRESS_MS)
     assert.deepEqual(client.take(), ['@2'])
-    setting.isCurrent = false
-    await setting.clock.advance(3 * PROGRESS_MS)
+    setting.isStale = true
+    setting.watches.becameStale()
+    await setting.clock.advance(1)
     assert.deepEqual(client.take(), [])
+    assert.equal(setting.watches.size, 0)
+
+    const history = setting.watch({ from: 'a', to: 'b', revision: 2 })
+    await setting.clock.advance(PROGRESS_MS)
+    assert.match(history.client.take().join(), /a/)
+    assert.equal(setting.watches.size, 0)
   })
 
   it('send progress to one connection at a time, spread over the interval', async () => {

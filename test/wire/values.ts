@@ -355,6 +355,7 @@ export const message: fc.Arbitrary<Message> = fc.oneof(
       fullCommit: fc.integer({ min: 1 }),
       stopVerdict: text,
       isOutOfSpace: fc.constant(true as const),
+      isBehind: fc.constant(true as const),
     },
     { requiredKeys: ['type', 'from', 'to', 'term', 'leaderCommit', 'readContext'] },
   ),

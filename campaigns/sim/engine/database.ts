@@ -114,6 +114,7 @@ export class SimulatedDatabase implements Database {
         io.beforeBatch(name, changes)
         return io.write(sync ? io.syncMs : 0.05, `${name} cannot be written`, {
           sync,
+          database: name,
           done: (durable) => {
             files.apply(changes, durable)
             io.watcher.written(name, changes, durable)

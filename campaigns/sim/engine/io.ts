@@ -18,8 +18,8 @@ export interface DiskBehavior {
   slowness: number
   /** No space is left. */
   full: boolean
-  /** While true, no write completes. */
-  hangs: boolean
+  /** While set, no write completes, or none to that database. */
+  hangs: boolean | 'log' | 'state'
   /** The free space that the disk reports, in bytes. */
   freeBytes: number
   /** Fails the next write or sync, and then every later write by that process. */
@@ -109,7 +109,7 @@ export class Io {
         if (rng.chance(0.5)) work.done(power && work.sync)
       }
       const end = (): void => {
-        if (behavior.hangs) {
+        if (behavior.hangs === true || (behavior.hangs && work.database?.startsWith(behavior.hangs))) {
           event = events.after(HANG_POLL_MS, end)
           return
         }
@@ -149,6 +149,7 @@ export class Io {
 
 interface PendingWrite {
   readonly sync: boolean
+  readonly database?: string
   /** Applies the write when it completes. If `durable`, a power loss cannot undo it. */
   done(durable: boolean): void
   what(): string

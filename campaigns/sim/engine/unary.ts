@@ -1,4 +1,4 @@
-import { isFromNode, needsLeader, tagIn } from '../../../src/rpc/caller-headers.ts'
+import { isFromNode, needsLeader, tagIn, triesOtherNodes } from '../../../src/rpc/caller-headers.ts'
 import type { CallListener } from '../../../src/rpc/channel.ts'
 import { Headers } from '../../../src/rpc/http2/headers.ts'
 import { encodeHeaders, type Field, HeaderDecoder } from '../../../src/rpc/http2/hpack.ts'
@@ -68,6 +68,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
   readonly tag: UnaryCall['tag']
   readonly deadline = Infinity
   readonly needsLeader: boolean
+  readonly triesOtherNodes: boolean
   readonly address: string | undefined
   readonly authorization: string | undefined
   request: Uint8Array
@@ -90,6 +91,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
     this.address = forwarded ? undefined : stream.address
     this.authorization = headers.get('authorization')
     this.needsLeader = needsLeader(headers)
+    this.triesOtherNodes = triesOtherNodes(headers)
   }
 
   respond(response: OutgoingMessage, last = OK_TRAILERS): void {

@@ -23,6 +23,7 @@ export const FEATURES = Object.freeze([
   'slow-nodes',
   'sessionless-writes',
   'tunnel',
+  'impaired-minority',
 ] as const)
 
 export type Feature = (typeof FEATURES)[number]

@@ -17,6 +17,11 @@ const GUARDS: readonly Guard[] = [
   { name: 'low disk', pattern: /(?<!is )low on disk space/, conditions: ['disk low', 'no writes'] },
   { name: 'full memory', pattern: /low on memory.*Writes are refused/, conditions: ['memory low'] },
   { name: 'low memory', pattern: /low on memory/, conditions: ['memory low'] },
+  {
+    name: 'stale node',
+    pattern: /not keeping up/,
+    conditions: ['stalled', 'behind', 'no leader', 'connected'],
+  },
   { name: 'no data to serve', pattern: /use another node/, conditions: ['connected'] },
   // The job runs without them, so no call fails.
   { name: 'job details', pattern: /no room for a job's details/, conditions: [] },

@@ -166,7 +166,9 @@ export class SessionlessWrites {
       return () => true
     const { machine, scheduler } = replica
     const deadline = scheduler.clock.now() + waitMs
+    const wasStale = replica.isStale
     return () =>
+      (waitMs < Infinity && (wasStale || replica.isStale)) ||
       node.replica !== replica ||
       replica.isStopping ||
       replica.machine !== machine ||

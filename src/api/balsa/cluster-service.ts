@@ -49,6 +49,8 @@ const DISK_CACHE_MS = 5000
 
 /** How long a console request waits for the disk, in milliseconds. A node with a hung disk must still show up. */
 const DISK_WAIT_MS = 100
+/** The same for `balsa status`, which takes a node for unreachable after two seconds. */
+const EXACT_WAIT_MS = 1200
 
 /** Returns two status readers: `exact` inspects every file on each call, and `quick` only periodically. */
 export function statusReaders(
@@ -61,9 +63,12 @@ export function statusReaders(
   void replica.stopped.then(() => activity.stop())
   let disk: DiskStatus | undefined
   let staleAt = -Infinity
+  let readingSince = Infinity
   const readDisk = async (): Promise<void> => {
     staleAt = Infinity
+    readingSince = Math.min(readingSince, clock.now())
     disk = await replica.diskStatus()
+    readingSince = Infinity
     staleAt = clock.now() + DISK_CACHE_MS
   }
   const status = ({ activityMs }: StatusRequest): StatusResponse => ({
@@ -71,7 +76,11 @@ export function statusReaders(
     activity: activity.recent(activityMs),
   })
   return {
-    exact: (request) => readDisk().then(() => status(request)),
+    async exact(request) {
+      // Each read of a hung disk would block one more thread.
+      if (clock.now() - readingSince < EXACT_WAIT_MS) await waitAtMost(clock, EXACT_WAIT_MS, readDisk())
+      return status(request)
+    },
     async quick(request) {
       if (clock.now() >= staleAt) await waitAtMost(clock, DISK_WAIT_MS, readDisk())
       return status(request)

@@ -34,6 +34,7 @@ const MAX_UNSENT_BYTES = 1024 * 1024
 
 class WatchStream implements IncomingListener, WatchSink, WatchOutput {
   readonly isBuffering = false
+  readonly backsOff = true
   readonly guard: CallGuard
   sentBytes = 0
   readonly #deps: WatchHandlerDeps

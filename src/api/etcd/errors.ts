@@ -61,6 +61,8 @@ export const errors = Object.freeze({
   invalidAuthToken: error(status.UNAUTHENTICATED, 'invalid auth token'),
   invalidAuthManagement: error(INVALID_ARGUMENT, 'invalid auth management'),
   noLeader: error(UNAVAILABLE, 'no leader'),
+  /** The only kind of error after which etcd's Go client repeats a write. The write must not have been executed. */
+  noConnection: new EtcdError(UNAVAILABLE, 'there is no connection available'),
   stopped: error(UNAVAILABLE, 'server stopped'),
   /** For a call that has been undone, so that its client can repeat it at another node. */
   withdrawn: error(UNAVAILABLE, 'server stopped'),

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { list, message, unlessZero } from '../../wire/codec.ts'
 import { leaseId, type LeasePage, leasePages, type LeaseQuery, type LeaseStatus } from '../../wire/leases.ts'
 import { Writer } from '../../wire/protobuf.ts'
-import { needsLeader } from '../../rpc/caller-headers.ts'
+import { needsLeader, triesOtherNodes } from '../../rpc/caller-headers.ts'
 import { status } from '../../rpc/status.ts'
 import { EtcdError, errors } from './errors.ts'
 import type { EtcdNode } from './node.ts'
@@ -98,6 +98,7 @@ export function keepAliveHandler(node: EtcdNode, method: Method): (stream: EtcdS
       peerName,
       span,
       needsLeader: needsLeader(stream.context.headers),
+      triesOtherNodes: triesOtherNodes(stream.context.headers),
       cancelled: false,
     }
     const renew = async (bytes: Uint8Array): Promise<void> => {

@@ -142,9 +142,9 @@ export class EtcdNode {
    * retry that error on another node. Waits briefly first, because the nodes of a new cluster have no data until
    * their first election, and a restarted node does not know the latest users and members.
    */
-  async whenServing(): Promise<void> {
+  async whenServing(refusal = errors.noLeader): Promise<void> {
     for (let waitedMs = 0; this.replica.servingGuard.refusal !== undefined; waitedMs += SERVING_POLL_MS) {
-      if (waitedMs >= SERVING_WAIT_MS) throw errors.noLeader
+      if (waitedMs >= SERVING_WAIT_MS) throw refusal
       await sleep(this.clock, SERVING_POLL_MS)
     }
     while (this.clock.now() < this.#startingUntil) {

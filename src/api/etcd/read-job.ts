@@ -120,6 +120,7 @@ export class ReadJob implements BudgetUser {
       account: caller.account,
       deadline: caller.deadline ?? Infinity,
       needsLeader: caller.needsLeader ?? false,
+      triesOtherNodes: caller.triesOtherNodes ?? false,
       cancelled: false,
       onCancel: (listener) => void (this.#cancelRead = listener),
     }

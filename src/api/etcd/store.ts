@@ -13,6 +13,7 @@ import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 import { EtcdError, errorOf, errors } from './errors.ts'
 import { TokenRenewer } from './token-renewer.ts'
 import type { Clock } from '../../clock.ts'
+import { STALE_NODE } from '../../replica/refusals.ts'
 import { LEADER_WAIT_MS } from '../../requests/resender.ts'
 
 /** The store as the etcd API uses it: requests wait while there is no leader, and errors are translated to etcd's. */
@@ -57,6 +58,7 @@ export class EtcdStore {
     const leaderWaitMs = method.kind === 'other' ? 0 : LEADER_WAIT_MS
     const failed = (error: ErrorDetail): void => {
       if (error === INTERNAL_ERROR) reject(new EtcdError(status.INTERNAL, error.message))
+      else if (error === STALE_NODE) reject(caller.triesOtherNodes ? errors.noConnection : errors.noLeader)
       else if (!isNoLeaderError(error, method.kind === 'read')) reject(errorOf(error, hasCredentials(caller)))
       else if (leaderWaitMs > 0) reject(caller.needsLeader ? errors.noLeader : errors.timedOut)
       else reject(new EtcdError(status.UNAVAILABLE, error.message))

@@ -99,7 +99,7 @@ export class WatchStream implements IncomingListener {
       onEnd: (id, cancellation) => {
         this.#watchers.delete(id)
         if (this.#isClosed) return
-        if (cancellation === undefined) this.#fail(errors.stopped)
+        if (cancellation === undefined) this.#fail(this.#reasonToMove())
         else this.#send({ watch_id: id, canceled: true, ...cancellation }, 0)
       },
     }
@@ -185,7 +185,7 @@ export class WatchStream implements IncomingListener {
       return request.create_request
     })
     if (!create) return
-    await node.whenServing()
+    await node.whenServing(needsLeader(this.#stream.context.headers) ? errors.noLeader : errors.stopped)
     node.store.touchToken(this.#stream)
     const { user } = await admission.admit(this.#stream, 'read', 0, () => !this.#isClosed)
     await scheduler.result(Priority.Input, connection, () => this.#create(create, user))
@@ -286,6 +286,13 @@ export class WatchStream implements IncomingListener {
       if (leaderlessSince !== undefined && now - leaderlessSince >= NO_LEADER_TIMEOUTS * node.deps.electionMs)
         this.#fail(errors.noLeader)
     })
+  }
+
+  /** etcd's client gives up a watch after `no leader`, so only a client that has requested that error gets it. */
+  #reasonToMove(): EtcdError {
+    const { isStale, status } = this.#deps.node.replica
+    const lacksLeader = isStale && status.leader === undefined
+    return lacksLeader && needsLeader(this.#stream.context.headers) ? errors.noLeader : errors.stopped
   }
 
   #every(milliseconds: number, run: () => void): void {

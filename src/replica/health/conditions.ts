@@ -9,6 +9,9 @@ import {
 } from '../../health/progress.ts'
 import type { MemoryStatus } from './memory.ts'
 
+/** No request waits for a checkpoint, so one of its writes is slow only after this many milliseconds. */
+const SLOW_CHECKPOINT_MS = 5000
+
 /** Something that is wrong with a node. `CONDITIONS` has the effect and the remedy of each kind. */
 export interface NodeCondition {
   readonly kind: ConditionKind
@@ -27,6 +30,7 @@ export interface HealthView {
   readonly memory?: MemoryStatus | undefined
   readonly isOutOfSpace?: boolean
   readonly slowWriteMs?: number | undefined
+  readonly checkpointWaitMs?: number
   readonly slowness?: Finding<'disk slow' | 'link slow'> | undefined
   readonly isQuotaRejecting?: boolean
   /** A client that has recently been refused for exceeding its rate limit. */
@@ -58,6 +62,7 @@ export function conditionsOf(view: HealthView): NodeCondition[] {
  */
 export function findingsOf(view: Omit<HealthView, 'alarm'>): Finding[] {
   const { archive, follow, lowSpaceBytes, memory, rateLimited, slowness, slowWriteMs, toReplay = 0 } = view
+  const { checkpointWaitMs = 0 } = view
   const findings: Finding[] = []
   if (view.leader === undefined) findings.push({ kind: 'no leader', peers: view.peers })
   if (toReplay > 0) findings.push({ kind: 'replaying', entries: toReplay })
@@ -66,6 +71,8 @@ export function findingsOf(view: Omit<HealthView, 'alarm'>): Finding[] {
   if (memory?.isLow) findings.push({ kind: 'memory low', node: memory.node, limitBytes: memory.limitBytes })
   if (view.isOutOfSpace && lowSpaceBytes === undefined) findings.push({ kind: 'no writes' })
   if (slowWriteMs !== undefined) findings.push({ kind: 'disk slow', writeMs: slowWriteMs })
+  else if (checkpointWaitMs >= SLOW_CHECKPOINT_MS)
+    findings.push({ kind: 'disk slow', writeMs: checkpointWaitMs, store: 'state' })
   if (slowness && !findings.some(({ kind }) => kind === slowness.kind)) findings.push(slowness)
   if (view.notReady) findings.push(view.notReady)
   if (view.isQuotaRejecting) findings.push({ kind: 'quota' })

@@ -22,6 +22,9 @@ export class LifecycleNotes {
   /** The highest commit index that a leader has reported. */
   leaderCommit: LogIndex = 0
   isBehind = false
+  isLeaderBehind = false
+  /** See `Staleness`. */
+  isStale = false
   /** True if pings show that the other voters are near, so that a late reply means that its sender is busy. */
   isNetworkFast = false
   /** True while the leader refuses writes for lack of disk space. */
@@ -69,6 +72,7 @@ export class HeartbeatNotes {
         const stopVerdict = this.#deps.lifecycle.verdicts.get(message.to)
         if (fullCommit > message.leaderCommit) messages[i] = { ...message, fullCommit }
         if (this.lifecycle.isOutOfSpace) messages[i] = { ...(messages[i] as Heartbeat), isOutOfSpace: true }
+        if (this.lifecycle.isBehind) messages[i] = { ...(messages[i] as Heartbeat), isBehind: true }
         if (stopVerdict !== undefined) messages[i] = { ...(messages[i] as Heartbeat), stopVerdict }
       }
       if (message.type === 'timeoutNow' && this.lifecycle.isTransferManual)

@@ -5,6 +5,7 @@ import { TRANSFER_FEATURE } from '../../transport/hello.ts'
 import { type LeadershipTransfer, priorityOf } from './leadership-transfer.ts'
 import { type FollowerHealth, impairmentIn } from './follower-health.ts'
 import type { LifecycleDeps } from './readiness.ts'
+import type { Staleness } from './staleness.ts'
 import type { SpaceGuard } from '../health/disk-space.ts'
 import { formatElapsed } from '../../format.ts'
 import { textOf } from '../../health/conditions.ts'
@@ -22,6 +23,7 @@ interface LeaderPriorityDeps extends LifecycleDeps {
   readonly leadership: Pick<LeadershipTransfer, 'transferTo'>
   readonly spaceGuard: Pick<SpaceGuard, 'hasMajority' | 'lowSpaceBytes'>
   readonly speed: Pick<SpeedMonitor, 'comparison' | 'faster'>
+  readonly staleness: Pick<Staleness, 'isStateHung'>
   readonly logger: Pick<Logger, 'info' | 'warn'>
 }
 
@@ -31,7 +33,7 @@ interface LeaderPriorityDeps extends LifecycleDeps {
  * is the leader again soon after, the target has crashed or its disk is too slow.
  *
  * A node that is low on disk space never gets the leadership. If it has it, it hands over whatever the priorities,
- * provided that the others could accept writes without it.
+ * provided that the others could accept writes without it. So does a leader whose state store hangs.
  *
  * Among voters of equal priority, a leader hands over to one that has proven to be clearly faster.
  */
@@ -48,16 +50,17 @@ export class LeaderPriority {
 
   /** Call it once per heartbeat. */
   check(): void {
-    const { clock, driver, followers, members, notes, peers, spaceGuard, speed } = this.#deps
+    const { clock, driver, followers, members, notes, peers, speed } = this.#deps
     const { role, transferring } = driver.status
     if (role !== 'leader' || transferring || this.#isTransferring || notes.departure === 'leaving') return
-    const isLow = spaceGuard.lowSpaceBytes !== undefined && spaceGuard.hasMajority(peers.view())
+    const defect = this.#ownDefect()
+    const mustLeave = defect !== undefined
     const { comparison, faster } = speed
     const preferred = []
     for (const peer of peers.view())
       if (
         peer.connected &&
-        (isLow || faster.includes(peer.id) || priorityOf(peer) > this.#settings.leaderPriority)
+        (mustLeave || faster.includes(peer.id) || priorityOf(peer) > this.#settings.leaderPriority)
       )
         preferred.push(peer)
     if (preferred.length === 0) return
@@ -70,14 +73,23 @@ export class LeaderPriority {
         const follower = health.get(id)
         if (follower === undefined || impairmentIn(follower) !== undefined) return false
         const canLead = members.configuration.voters.includes(id) && peers.has(id, TRANSFER_FEATURE)
-        return canLead && now - follower.healthySince >= this.#stableMs(id, now, isLow || faster.includes(id))
+        return (
+          canLead && now - follower.healthySince >= this.#stableMs(id, now, mustLeave || faster.includes(id))
+        )
       })
     if (target === undefined || members.isChanging) return
     this.#attempts.set(target.id, { count: this.#recentAttempts(target.id, now) + 1, at: now })
     this.#isTransferring = true
-    const reason = isLow ? 'this node is low on disk space' : this.#advantageOf(target)
+    const reason = defect ?? this.#advantageOf(target)
     // This runs inside the driver's cycle, which must not be reentered.
     clock.soon(() => void this.#transfer(target.id, reason))
+  }
+
+  #ownDefect(): string | undefined {
+    const { peers, spaceGuard, staleness } = this.#deps
+    if (staleness.isStateHung) return "a write to this node's state hangs"
+    const isLow = spaceGuard.lowSpaceBytes !== undefined && spaceGuard.hasMajority(peers.view())
+    return isLow ? 'this node is low on disk space' : undefined
   }
 
   #advantageOf(target: PeerView): string {

@@ -9,12 +9,13 @@ import type { Members } from '../membership/members.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { CurrentState } from '../state/current-state.ts'
 import { Lag } from './lag.ts'
+import type { Staleness } from './staleness.ts'
 import type { ReplicaEvents } from '../events.ts'
 
 /** What the parts of a node's lifecycle observe. */
 export interface LifecycleDeps {
   readonly clock: Clock
-  readonly raft: Pick<RaftNode, 'commitIndex' | 'view'>
+  readonly raft: Pick<RaftNode, 'applicableIndex' | 'commitIndex' | 'view'>
   readonly driver: Pick<Driver, 'status'>
   readonly members: Members
   readonly peers: Pick<Peers, 'has' | 'view'>
@@ -25,6 +26,7 @@ export interface LifecycleDeps {
 interface ReadinessDeps extends LifecycleDeps {
   readonly peers: Pick<Peers, 'has' | 'rivals' | 'view'>
   readonly events: ReplicaEvents
+  readonly staleness: Staleness
 }
 
 type ReadinessSettings = Pick<NodeConfig, 'electionMs' | 'join' | 'joinAs' | 'selfRepair'>
@@ -54,9 +56,13 @@ export class Readiness {
 
   /** Must be called at least once per election timeout. Publishes any change. */
   update(): void {
-    const { events, peers } = this.#deps
+    const { events, notes, peers, staleness } = this.#deps
     const wasReady = this.#notReady === undefined
-    this.#notReady = this.#advance() ?? peers.rivals.notReady
+    this.#notReady = this.#advance() ?? this.#missingVote() ?? peers.rivals.notReady
+    if (notes.isStale !== staleness.isStale) {
+      notes.isStale = staleness.isStale
+      for (const listener of events.stale.listeners) listener(notes.isStale)
+    }
     if (wasReady === (this.#notReady === undefined)) return
     if (wasReady) this.#unsubscribe = this.#followApplying()
     else this.#unsubscribe()
@@ -70,8 +76,8 @@ export class Readiness {
 
   /** Records the node's progress, and returns what it still lacks. */
   #advance(): NotReady | undefined {
-    const { clock, driver, members, notes, peers, raft, state } = this.#deps
-    const { electionMs, selfRepair } = this.#settings
+    const { clock, driver, members, notes, peers, raft, staleness, state } = this.#deps
+    const { electionMs } = this.#settings
     const { leader, term } = driver.status
     const { applied } = state.machine
     const now = clock.now()
@@ -83,19 +89,37 @@ export class Readiness {
       (now - this.#firstLeaderAt >= electionMs ||
         leader === members.self ||
         peers.has(leader, LIFECYCLE_FEATURE))
+    const applicable = raft.applicableIndex
     // All nodes apply a large delete at the same time, so slow applying must not make a ready node unready.
-    if (this.#lag.isCaughtUp) this.#lag.update(now, raft.commitIndex, knowsCommit ? commit : undefined)
+    if (this.#lag.isCaughtUp) this.#lag.update(now, applicable, knowsCommit ? commit : undefined)
     // A new leader's commit index is out of date until an entry of its term commits.
     else this.#lag.update(now, applied.index, knowsCommit && applied.term === term ? commit : undefined)
-    notes.isBehind = !this.#lag.isCaughtUp
-    if (notes.isBehind)
-      return commit > applied.index
-        ? { kind: 'behind', entries: commit - applied.index }
-        : { kind: 'no commit index' }
+    const { isCaughtUp } = this.#lag
+    const hasLeader = leader !== undefined
+    const isLeaderBehind = leader === members.self || notes.isLeaderBehind
+    staleness.update({
+      now,
+      hasLeader,
+      isCaughtUp,
+      isLeaderBehind,
+      commit,
+      applicable,
+      applied: applied.index,
+    })
+    const { stall } = staleness
+    notes.isBehind = !isCaughtUp || stall !== undefined || staleness.isStateSlow
+    if (stall !== undefined || isCaughtUp) return stall
+    return commit > applied.index
+      ? { kind: 'behind', entries: commit - applied.index }
+      : { kind: 'no commit index' }
+  }
+
+  #missingVote(): NotReady | undefined {
+    const { members } = this.#deps
     if (!this.#needsVote) return undefined
     if (!members.configuration.voters.includes(members.self)) return { kind: 'not a voter' }
     // Without self-repair, nothing undoes a later demotion, so the node is then a deliberate learner.
-    this.#needsVote = selfRepair
+    this.#needsVote = this.#settings.selfRepair
     return undefined
   }
 }

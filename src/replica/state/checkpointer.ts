@@ -77,6 +77,8 @@ export class Checkpointer {
   #triggeredBySize = false
   #lastAt: number
   #writtenAt: number
+  /** When the checkpoint in progress last advanced. Undefined unless the store is writing one. */
+  #advancedAt: number | undefined
   #index: LogIndex
 
   constructor(state: CurrentState, store: StateStore, scheduler: Scheduler, settings: CheckpointSettings) {
@@ -100,6 +102,17 @@ export class Checkpointer {
   /** The time since the last checkpoint, or since startup, in milliseconds. */
   get ageMs(): number {
     return this.#clock.now() - this.#writtenAt
+  }
+
+  /** How long the checkpoint in progress has waited for one write, in milliseconds. */
+  get waitingMs(): number {
+    return this.#advancedAt === undefined ? 0 : this.#clock.now() - this.#advancedAt
+  }
+
+  /** Like `waitingMs`, but 0 as long as there is memory to apply more entries. */
+  get blockedMs(): number {
+    const { maxUnwrittenBytes = Infinity } = this.#settings
+    return this.#state.machine.unwrittenMemoryBytes > maxUnwrittenBytes ? this.waitingMs : 0
   }
 
   /** Writes a checkpoint if one is due, and does some cleanup in between. Store errors propagate. */
@@ -250,7 +263,10 @@ export class Checkpointer {
 
   async #writeAll(checkpoint: Checkpoint): Promise<void> {
     const { machine } = this.#state
-    await this.#store.writeCheckpoint(checkpoint, this.#batchBytes(checkpoint))
+    const advanced = (): void => void (this.#advancedAt = this.#clock.now())
+    advanced()
+    await this.#store.writeCheckpoint(checkpoint, this.#batchBytes(checkpoint), advanced)
+    this.#advancedAt = undefined
     for (const listener of this.#settings.written?.listeners ?? [])
       listener(
         this.#clock.now() - this.#lastAt,

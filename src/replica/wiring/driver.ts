@@ -118,10 +118,11 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
     onError: events.onError,
     maxWatches: config.maxWatches,
     maxBytes: config.responseBytes,
-    isCurrent: () => driver.status.leader !== undefined,
+    isStale: () => lifecycle.isStale,
     mayServe: () => guard.notServing === undefined,
   })
   events.advanced.subscribe(watches.applied.bind(watches))
+  events.stale.subscribe((isStale) => isStale && watches.becameStale())
   events.replaced.subscribe(() => watches.stateReplaced())
   events.peerConnected.subscribe(() => (clusterClock.isStampWanted = true))
   events.applied.subscribe(({ index, kind, data }) => {

@@ -20,6 +20,7 @@ import { Departure } from '../lifecycle/departure.ts'
 import { FollowerHealth, impairmentIn, type ImpairmentOf } from '../lifecycle/follower-health.ts'
 import { LeaderPriority } from '../lifecycle/leader-priority.ts'
 import { type LifecycleDeps, Readiness } from '../lifecycle/readiness.ts'
+import { Staleness } from '../lifecycle/staleness.ts'
 import { Store } from '../store.ts'
 import { PeerAddresses } from '../peers/addresses.ts'
 import { warnIfLevelPassed } from '../peers/feature-levels.ts'
@@ -118,7 +119,7 @@ export function wireReplica(config: NodeConfig, loaded: LoadedReplica, deps: Rep
   const core = coreParts(config, loaded, deps)
   const guards = guardParts(config, loaded, deps, core)
   const driven = drivenParts(config, loaded, deps, core, guards)
-  const lifecycle = lifecycleParts(config, deps, core, guards, driven.driver)
+  const lifecycle = lifecycleParts(config, deps, core, guards, driven)
   return { ...core, ...guards, ...driven, ...lifecycle }
 }
 
@@ -289,7 +290,7 @@ function lifecycleParts(
   deps: ReplicaDeps,
   { directory, events, logWrites, members, notes, raft, state }: CoreParts,
   { clientAddressOf, memory, peers, spaceGuard }: GuardParts,
-  driver: Driver,
+  { checkpointer, driver }: DrivenParts,
 ): LifecycleParts {
   const { electionMs, id } = config
   const { clientAddress, clock, logger } = deps
@@ -318,9 +319,18 @@ function lifecycleParts(
     incarnationOf: (node) => (node === id ? incarnation : directory.peerIncarnations().get(node)),
   })
   const { leadership, speed } = leadershipParts(config, deps, shared, { driver, followers, logWrites })
-  const readiness = new Readiness(config, { ...shared, events, peers })
+  const staleness = new Staleness(electionMs, { logWrites, stateBlockedMs: () => checkpointer.blockedMs })
+  const readiness = new Readiness(config, { ...shared, events, peers, staleness })
   const departure = new Departure(config, { ...shared, followers, logger })
-  const priority = new LeaderPriority(config, { ...shared, followers, leadership, logger, spaceGuard, speed })
+  const priority = new LeaderPriority(config, {
+    ...shared,
+    followers,
+    leadership,
+    logger,
+    spaceGuard,
+    speed,
+    staleness,
+  })
   const checkLeases = leaseLimitWarning(logger)
   let checkAt = 0
   events.status.subscribe((status) => {
@@ -328,12 +338,14 @@ function lifecycleParts(
     peers.leaderChanged(status.leader)
     if (status.role !== 'leader') memberChanges.leadershipLost()
     leadership.changed(status)
+    // The requests that have waited for this leader are about to be sent again.
+    if (notes.isStale) readiness.update()
   })
   events.ticked.subscribe(() => {
     // Requests cause extra ticks, and must not pay for this.
     const now = clock.now()
     if (now < checkAt) return
-    const isSettled = readiness.notReady === undefined && driver.status.role !== 'leader'
+    const isSettled = readiness.notReady === undefined && ![undefined, id].includes(driver.status.leader)
     checkAt = now + 0.8 * (isSettled ? electionMs : config.heartbeatMs)
     if (driver.status.role === 'leader')
       notes.isOutOfSpace = spaceGuard.diskAlert && spaceGuard.isOutOfSpace(peers.view())

@@ -128,14 +128,22 @@ export class LevelStateStore implements StateStore {
     await this.#flushMemtable()
   }
 
-  async writeCheckpoint(checkpoint: CheckpointChanges, batchBytes: number): Promise<void> {
+  async writeCheckpoint(
+    checkpoint: CheckpointChanges,
+    batchBytes: number,
+    advanced = (): void => {},
+  ): Promise<void> {
     // After a failure, the rejected promise is kept so that nothing reads the partial checkpoint.
-    this.#checkpoint = this.#writeBatches(checkpoint, batchBytes)
+    this.#checkpoint = this.#writeBatches(checkpoint, batchBytes, advanced)
     await this.#checkpoint
     this.#checkpoint = undefined
   }
 
-  async #writeBatches({ early, final }: CheckpointChanges, batchBytes: number): Promise<void> {
+  async #writeBatches(
+    { early, final }: CheckpointChanges,
+    batchBytes: number,
+    advanced: () => void,
+  ): Promise<void> {
     let batch = new SlicedBatch(this.#requireDatabase().batch())
     let bytes = 0
     const settings = this.hasSummaries ? this.#options.summaries : undefined
@@ -148,22 +156,23 @@ export class LevelStateStore implements StateStore {
         isWhole ||= number % BUCKET_ROWS === 0
         if (isWhole) summaries.add(number, new RowReader(change[1]!))
       }
-      if (batch.add(change)) await this.pause()
+      if (batch.add(change)) await this.pause().then(advanced)
       if (batch.bytes < batchBytes) continue
       bytes += batch.bytes
-      await batch.write()
+      await batch.write().then(advanced)
       batch = new SlicedBatch(this.#requireDatabase().batch())
     }
     // A table that contains only new rows never has to be merged with others, which halves LevelDB's writes.
     const useSeparateTable = bytes >= OPTIONS.writeBufferSize
     if (useSeparateTable) {
-      await batch.write()
+      await batch.write().then(advanced)
       batch = new SlicedBatch(this.#requireDatabase().batch())
-      await this.#flushMemtable()
+      await this.#flushMemtable().then(advanced)
     }
     if (this.#summariesWritten !== undefined) await this.#summariesWritten
-    for (const change of this.#summaries!.track(final, summaries)) if (batch.add(change)) await this.pause()
-    await batch.write()
+    for (const change of this.#summaries!.track(final, summaries))
+      if (batch.add(change)) await this.pause().then(advanced)
+    await batch.write().then(advanced)
     if (useSeparateTable) await this.#flushMemtable()
   }
 

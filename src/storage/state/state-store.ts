@@ -15,8 +15,9 @@ export interface StateStore extends StateReader {
    * to finish if necessary, but `get` may already return its values.
    *
    * @param batchBytes the approximate size of each batch, for the part that can be split into several batches
+   * @param advanced called between the steps, so that a long checkpoint is not taken for a hung one
    */
-  writeCheckpoint(checkpoint: CheckpointChanges, batchBytes: number): Promise<void>
+  writeCheckpoint(checkpoint: CheckpointChanges, batchBytes: number, advanced?: () => void): Promise<void>
   /** Writes one synced, atomic batch. Builds it in slices, so that a large one does not block the event loop. */
   write(changes: Iterable<StateChange>): Promise<void>
   /**

@@ -15,6 +15,7 @@ import { decodeCommand } from '../../../src/wire/command.ts'
 import { RecordedWrite } from './driven.ts'
 import { Scheduler } from '../../../src/scheduler.ts'
 import { pingMethod } from '../../../src/wire/services.ts'
+import type { DiskBehavior } from '../../../campaigns/sim/engine/io.ts'
 import type { Link } from '../../../campaigns/sim/engine/link.ts'
 
 const ignore = (): void => {}
@@ -93,8 +94,8 @@ export class SimulatedCluster {
         Object.assign(link, change)
   }
 
-  hangDisk(id: string): void {
-    this.#disks.get(id)!.behavior.hangs = true
+  hangDisk(id: string, hangs: DiskBehavior['hangs'] = true): void {
+    this.#disks.get(id)!.behavior.hangs = hangs
   }
 
   write(value = 'v'): void {

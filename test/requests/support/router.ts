@@ -61,6 +61,7 @@ export function hostOf(
   const { channels = { to: () => assert.fail('there is no other node') } } = deps
   const replica = {
     store: deps.store as Store,
+    isStale: false,
     isStopping: deps.isStopping ?? false,
     events: deps.events ?? new ReplicaEvents(),
     isConnectedTo: deps.isConnectedTo ?? (() => true),

@@ -13,7 +13,8 @@ export function alarmsOf(conditions: readonly NodeCondition[]): EtcdAlarm[] {
 export function unhealthyReason(conditions: readonly NodeCondition[], query: URLSearchParams): string {
   const alarm = alarmsOf(conditions).find((each) => !query.getAll('exclude').includes(each))
   if (alarm !== undefined) return `ALARM ${alarm}`
-  const needsLeader = query.get('serializable') !== 'true'
+  if (query.get('serializable') === 'true') return ''
   const lacksLeader = conditions.some(({ kind }) => CONDITIONS[kind].fails === 'leader')
-  return needsLeader && lacksLeader ? 'RAFT NO LEADER' : ''
+  if (lacksLeader) return 'RAFT NO LEADER'
+  return conditions.some(({ kind }) => kind === 'stalled') ? 'STALLED' : ''
 }

@@ -1,0 +1,53 @@
+import { type Mutant, swarm, tests } from '../mutant.ts'
+
+/** Bugs that let a node that stays connected, but stops working, hold on to its clients. */
+export const IMPAIRMENTS: readonly Mutant[] = [
+  {
+    name: 'impaired-learner-remembers-leader',
+    mistake: 'A read replica never campaigns, so it never notices that it is cut off',
+    edits: [
+      {
+        file: 'src/raft/follower.ts',
+        find: 'this.#state.leader !== undefined) this.leave()',
+        replace: 'this.#state.mayLead) this.leave()',
+      },
+    ],
+    caughtBy: swarm('impaired-minority', 'read-replicas'),
+  },
+  {
+    name: 'impaired-node-keeps-watches',
+    mistake: 'A node counts as current as long as it knows a leader, even if its disk hangs',
+    edits: [
+      {
+        file: 'src/replica/wiring/driver.ts',
+        find: 'isStale: () => lifecycle.isStale',
+        replace: 'isStale: () => lifecycle.isStale && driver.status.leader === undefined',
+      },
+    ],
+    caughtBy: swarm('impaired-minority'),
+  },
+  {
+    name: 'impaired-node-forwards-writes',
+    mistake: 'A node whose disk hangs keeps forwarding writes, whose outcome it can never report',
+    edits: [
+      {
+        file: 'src/requests/router.ts',
+        find: 'if (replica.isStale &&',
+        replace: 'if (replica.isStale && replica.isStopping &&',
+      },
+    ],
+    caughtBy: swarm('impaired-minority'),
+  },
+  {
+    name: 'impaired-all-alike',
+    mistake: 'Followers send their clients away although the leader is just as slow',
+    edits: [
+      {
+        file: 'src/replica/driver.ts',
+        find: 'message.isBehind === true',
+        replace: 'false',
+      },
+    ],
+    caughtBy: tests('replica/lifecycle/staleness'),
+  },
+]

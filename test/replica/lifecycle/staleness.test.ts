@@ -1,0 +1,86 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { conditionsOf, healthOf } from '../../../src/replica/health/conditions.ts'
+import { memberChange } from '../../../src/wire/members.ts'
+import { SimulatedCluster } from '../support/simulated-cluster.ts'
+
+/** A few writes fill the memory for unwritten changes. */
+const SETTINGS = () => ({ maxUnwrittenBytes: 16 * 1024 })
+
+/** Writes steadily, and returns the nodes that were stale at any time. */
+function writeFor(cluster: SimulatedCluster, milliseconds: number): string[] {
+  const stale = new Set<string>()
+  for (let elapsed = 0; elapsed < milliseconds; elapsed += 250) {
+    if (cluster.leader) cluster.write('v'.repeat(6000))
+    cluster.advance(250)
+    for (const id of cluster.running) if (cluster.replica(id).isStale) stale.add(id)
+  }
+  return [...stale]
+}
+
+function nodeWithRole(cluster: SimulatedCluster, role: string): string {
+  const id = role === 'leader' ? cluster.leader : cluster.followers[0]!
+  if (role === 'read replica') {
+    const changes = [memberChange('learner', id)]
+    void cluster.replica(cluster.leader).memberChanges.change({ changes, force: true })
+    cluster.advance(1000)
+  }
+  return id
+}
+
+function cutOff({ ids, network }: SimulatedCluster, id: string, isOn: boolean): void {
+  for (const other of ids) {
+    network[isOn ? 'block' : 'unblock'](id, other)
+    network[isOn ? 'block' : 'unblock'](other, id)
+  }
+}
+
+const IMPAIRMENTS: readonly (readonly [string, typeof cutOff, RegExp])[] = [
+  ['its log hangs', (cluster, id, isOn) => cluster.hangDisk(id, isOn && 'log'), /its log hangs/],
+  ['its state hangs', (cluster, id, isOn) => cluster.hangDisk(id, isOn && 'state'), /its state hangs/],
+  ['it is cut off', cutOff, /^no leader/],
+]
+
+describe('a stale node', () => {
+  for (const role of ['leader', 'follower', 'read replica'])
+    for (const [impairment, set, cause] of IMPAIRMENTS)
+      it(`is a ${role} while ${impairment}`, () =>
+        SimulatedCluster.run(3, SETTINGS, (cluster) => {
+          const id = nodeWithRole(cluster, role)
+          set(cluster, id, true)
+          assert.deepEqual(writeFor(cluster, 7000), [id])
+          assert.match(healthOf(conditionsOf(cluster.replica(id).view())), cause)
+          assert.ok(cluster.leader && cluster.leader !== id)
+
+          set(cluster, id, false)
+          writeFor(cluster, 5000)
+          assert.deepEqual(writeFor(cluster, 1000), [])
+          assert.equal(cluster.replica(id).view().notReady, undefined)
+        }))
+})
+
+describe('no node is stale', () => {
+  const ALIKE: Readonly<Record<string, (cluster: SimulatedCluster, id: string) => void>> = {
+    'all syncs take four seconds': (cluster, id) => cluster.setSyncMs(id, 4000),
+    'all state stores hang': (cluster, id) => cluster.hangDisk(id, 'state'),
+  }
+  for (const [situation, slowDown] of Object.entries(ALIKE))
+    it(`or unready, and the leader stays, if ${situation}`, () =>
+      SimulatedCluster.run(3, SETTINGS, (cluster) => {
+        const { status } = cluster.replica(cluster.leader)
+        for (const id of cluster.ids) slowDown(cluster, id)
+        assert.deepEqual(writeFor(cluster, 20_000), [])
+        for (const id of cluster.ids) assert.equal(cluster.replica(id).view().notReady, undefined)
+        assert.equal(cluster.replica(cluster.leader).status.term, status.term)
+      }))
+
+  it('during an election, or after its own pause', () =>
+    SimulatedCluster.run(3, SETTINGS, (cluster) => {
+      const process = cluster.process(cluster.leader)
+      process.pause()
+      cluster.advance(20_000)
+      process.resume()
+      writeFor(cluster, 5000)
+      assert.doesNotMatch(cluster.log.join('\n'), /is stale/)
+    }))
+})
