@@ -11,10 +11,10 @@ export type Outcome = Branch & { readonly revision: number }
 
 /** The API that a queue serves. Its methods reject with that API's errors. */
 export interface QueueHost {
-  readonly replica: Pick<Replica, 'isStopping' | 'machine' | 'watches'>
+  readonly replica: Pick<Replica, 'isStale' | 'isStopping' | 'machine' | 'watches'>
   readonly clock: Clock
   readonly gracePeriods: GracePeriods
-  /** The errors for a wait whose node stops, and for one whose changes have been compacted. */
+  /** The errors for a wait whose node stops or is stale, and for one whose changes have been compacted. */
   readonly errors: Readonly<Record<'stopped' | 'compacted', Error>>
   errorOf(refusal: ErrorDetail, caller: Caller): Error
   read(request: ReadRequest, caller: Caller): Promise<ReadResponse>

@@ -148,8 +148,11 @@ export class KeyQueue {
     const { account, address, authorization, graceMs, peerName, span } = caller
     const withdraw = () =>
       this.#withdrawUnchanged(waiter, { account, address, authorization, peerName, span })
-    if (graceMs <= 0 || waiter.isAnonymous === true) await withdraw()
-    else this.#host.gracePeriods.start(waiter.token, graceMs, () => void withdraw())
+    if (graceMs > 0 && waiter.isAnonymous !== true)
+      this.#host.gracePeriods.start(waiter.token, graceMs, () => void withdraw())
+    // A stale node would never see the delete applied, and its caller has to move on.
+    else if (this.#host.replica.isStale) void withdraw()
+    else await withdraw()
   }
 
   /**

@@ -49,7 +49,9 @@ export interface LockStoreDeps {
 /** The store as the Locks service uses it. Requests wait for a leader, and reject with CallError. */
 export class LockStore implements QueueHost {
   readonly errors = Object.freeze({
-    stopped: new CallError(refusal('UNAVAILABLE', 'this node is stopping: repeat the call at another one')),
+    stopped: new CallError(
+      refusal('UNAVAILABLE', 'this node is stopping or stale: repeat the call at another one'),
+    ),
     compacted: new CallError(refusal('COMPACTED', 'the changes to the queue have been compacted')),
   })
   readonly replica: Replica
