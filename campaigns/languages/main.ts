@@ -6,7 +6,7 @@ import { isInstalled } from '../../test/support/programs.ts'
 import { countThroughKills } from './counting.ts'
 import { build, EXAMPLES, failedProbe, prepareWorkspace, PYTHON, type Example } from './examples.ts'
 import { startSecureCluster } from './secure-cluster.ts'
-import { loseLeases, shareJob, shareLock } from './sharing.ts'
+import { loseLeases, outlastPause, shareJob, shareLock } from './sharing.ts'
 import { resumeWatch, runGrpcurl } from './snippets.ts'
 
 const { kills, only = '' } = new Command('npm run campaign -- languages')
@@ -87,6 +87,10 @@ async function runExamples(examples: readonly Example[]): Promise<void> {
   for (const runner of examples)
     await check(`${runner.name} runs a job for all`, (signal) =>
       shareJob({ cluster, examples, signal }, runner),
+    )
+  for (const id of cluster.ids)
+    await check(`they hold and wait while ${id} is paused`, (signal) =>
+      outlastPause({ cluster, examples, signal }, id),
     )
   await check('they stop when their leases are lost', (signal) => loseLeases({ cluster, examples, signal }))
 }

@@ -16,6 +16,8 @@ export interface SecureCluster extends AsyncDisposable {
   /** Sends SIGKILL to a node, and restarts it once the others have a leader. */
   kill(id: string): Promise<void>
   killLeader(): Promise<void>
+  /** Stops a node with SIGSTOP, until the result is disposed. */
+  pause(id: string): Disposable
 }
 
 export async function startSecureCluster(): Promise<SecureCluster> {
@@ -52,6 +54,10 @@ export async function startSecureCluster(): Promise<SecureCluster> {
     ids: cluster.nodes.map(({ id }) => id),
     kill: (id) => killAndRestart(cluster, cluster.node(id)),
     killLeader: async () => killAndRestart(cluster, await cluster.leader()),
+    pause(id) {
+      cluster.node(id).signal('SIGSTOP')
+      return { [Symbol.dispose]: () => cluster.node(id).signal('SIGCONT') }
+    },
     async [Symbol.asyncDispose]() {
       await client.close()
       await cluster[Symbol.asyncDispose]()

@@ -12,6 +12,8 @@ const DONE = 'the job is done'
 const EXPIRY_MS = 15_000 + 2_000
 /** The library's leases are not under test, so they are long enough for any load. */
 const LONG_LEASE = { ttlMs: 120_000 }
+/** The time in which a waiter or a watch must leave a silent node. */
+export const FAILOVER_MS = 12_000
 
 export interface Scene {
   readonly cluster: SecureCluster
@@ -81,6 +83,34 @@ export async function shareJob(scene: Scene, runner: Example): Promise<void> {
   ])
   assert.equal(ran, false)
   assert.equal((await cluster.client.get(`${id}/done`))?.text(), `${token}`)
+}
+
+/** Each example waits for a job when a node is paused. It must get its turn, and keep its lease for longer than the TTL. */
+export async function outlastPause(scene: Scene, node: string): Promise<void> {
+  const { cluster, examples } = scene
+  const enqueue = async (example: Example) => {
+    const id = `examples/paused/${node}/${example.name}`
+    const blocker = await cluster.client.lock(id, LONG_LEASE)
+    const program = startJob(scene, example, id)
+    program.pressEnter()
+    await queued(cluster, id, 2)
+    return { name: example.name, blocker, program }
+  }
+  const waiters = await Promise.all(examples.map(enqueue))
+  using _pause = cluster.pause(node)
+  await Promise.all(
+    waiters.map(async ({ name, blocker, program }) => {
+      await blocker.release()
+      const releasedAt = performance.now()
+      tokenIn(await program.line(1), 'running the job')
+      const waitedMs = Math.round(performance.now() - releasedAt)
+      console.log(`      ${name} had its turn after ${waitedMs} ms`)
+      assert.ok(waitedMs < FAILOVER_MS, `${name} waited too long`)
+      await setTimeout(EXPIRY_MS)
+      program.pressEnter()
+      await program.exits()
+    }),
+  )
 }
 
 /** An example whose lease is revoked must stop working, and leave its job to the next caller. */

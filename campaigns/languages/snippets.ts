@@ -5,6 +5,7 @@ import { PYTHON } from './examples.ts'
 import { blocksUnder } from './manual.ts'
 import { Program } from './program.ts'
 import type { SecureCluster } from './secure-cluster.ts'
+import { FAILOVER_MS } from './sharing.ts'
 
 /** Each command must print the lines that the manual shows, apart from indentation. */
 export async function runGrpcurl({ env }: SecureCluster): Promise<void> {
@@ -17,16 +18,24 @@ export async function runGrpcurl({ env }: SecureCluster): Promise<void> {
   }
 }
 
-/** Every node is killed in turn, because there is no telling which one serves the watch. */
+/** Every node is paused and killed in turn, because there is no telling which one serves the watch. */
 export async function resumeWatch(cluster: SecureCluster, signal: AbortSignal): Promise<void> {
   const key = 'examples/config/node'
   await cluster.client.put(key, 'none')
   const command = ['.venv/bin/python', '-c', ...blocksUnder('Watches', 'python')]
   const watcher = new Program(command, PYTHON.dir, cluster.env, signal)
   await watcher.line(0)
+  for (const [index, id] of cluster.ids.entries()) {
+    using _pause = cluster.pause(id)
+    await cluster.client.put(key, id)
+    const writtenAt = performance.now()
+    await watcher.line(1 + index)
+    assert.ok(performance.now() - writtenAt < FAILOVER_MS, `the watch stayed at ${id}, which was paused`)
+  }
   for (const id of cluster.ids) await Promise.all([cluster.kill(id), cluster.client.put(key, id)])
   await cluster.client.delete(key)
-  const expected = [...['none', ...cluster.ids].map((value) => `b'${key}' b'${value}'`), `b'${key}' deleted`]
+  const values = ['none', ...cluster.ids, ...cluster.ids]
+  const expected = [...values.map((value) => `b'${key}' b'${value}'`), `b'${key}' deleted`]
   await watcher.line(expected.length - 1)
   assert.deepEqual(watcher.lines, expected)
 }

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { promisify } from 'node:util'
-import { credentials, loadPackageDefinition, Metadata } from '@grpc/grpc-js'
+import { credentials, loadPackageDefinition, Metadata, status } from '@grpc/grpc-js'
 import { loadSync } from '@grpc/proto-loader'
 
 const definition = loadSync('../../api/balsa.proto', {
@@ -18,13 +18,38 @@ export function connect(service) {
     'grpc.service_config': readFileSync('../service-config.json', 'utf8'),
     // gRPC expects this one name in every node's certificate.
     'grpc.ssl_target_name_override': process.env.TLS_SERVER_NAME ?? 'localhost',
-    'grpc.keepalive_time_ms': 10_000,
+    // Only pings move a waiting call or a watch away from a silent node.
+    'grpc.keepalive_time_ms': 3_000,
+    'grpc.keepalive_timeout_ms': 3_000,
+    'grpc.keepalive_permit_without_calls': 1,
     'grpc.max_reconnect_backoff_ms': 1_000,
   })
   const metadata = new Metadata()
   metadata.set('authorization', `Bearer ${env('BALSA_TOKEN')}`)
   return (method, request, timeoutMs = 60_000) =>
-    promisify(client[method]).call(client, request, metadata, { deadline: Date.now() + timeoutMs })
+    retry((options) => promisify(client[method]).call(client, request, metadata, options), timeoutMs)
+}
+
+/**
+ * Makes a call that is safe to repeat. Attempt N gets N seconds, so a silent node cannot use up the timeout. With a
+ * timeout of Infinity, attempts have no deadline, which can cost a waiter its place in the queue.
+ */
+async function retry(call, timeoutMs) {
+  const endsAt = performance.now() + timeoutMs
+  for (let attempt = 1; ; attempt++) {
+    const deadline = Date.now() + Math.min(attempt * 1000, endsAt - performance.now())
+    try {
+      return await call(timeoutMs === Infinity ? {} : { deadline })
+    } catch (error) {
+      const isTransient = error.code === status.DEADLINE_EXCEEDED || error.code === status.UNAVAILABLE
+      if (!isTransient || performance.now() >= endsAt) throw error
+    }
+  }
+}
+
+/** Exits once the output is written. A TLS handshake with a silent node would keep the process alive. */
+export function exit() {
+  process.stdout.write('', () => process.exit())
 }
 
 function tlsFile(name) {

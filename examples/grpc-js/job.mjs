@@ -2,8 +2,7 @@
 import { hostname } from 'node:os'
 import { createInterface } from 'node:readline'
 import { setTimeout } from 'node:timers/promises'
-import { status } from '@grpc/grpc-js'
-import { connect } from './cluster.mjs'
+import { connect, exit } from './cluster.mjs'
 
 const TTL_MS = 15_000
 
@@ -14,35 +13,24 @@ const locks = connect('Locks')
 const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]()
 
 await withLease(async (lease) => {
-  const lock = await wait('Lock', { name: 'examples/lock', lease })
+  const lock = await locks('Lock', { name: 'examples/lock', lease }, Infinity)
   await work(`holding the lock with token ${lock.token}`)
   await locks('Unlock', { name: 'examples/lock', lease })
 })
 
 await withLease(async (lease) => {
-  const job = await wait('StartJob', { id, lease })
+  const job = await locks('StartJob', { id, lease }, Infinity)
   if (job.decision === 'JOB_DECISION_RUN') {
     await work(`running the job with token ${job.token}`)
     await locks('FinishJob', { handle: job.handle, succeeded: true })
   }
   console.log('the job is done')
 })
-process.stdin.destroy()
+exit()
 
 async function work(description) {
   console.log(`${description}; press Enter to finish`)
   await lines.next()
-}
-
-/** Calls without a deadline. A long wait can outlast gRPC's five attempts. */
-async function wait(method, request) {
-  for (;;) {
-    try {
-      return await locks(method, request, Infinity)
-    } catch (error) {
-      if (error.code !== status.UNAVAILABLE) throw error
-    }
-  }
 }
 
 /** Passes a lease to `use`, and revokes it afterward. Exits if it may be lost, because the work must stop. */
@@ -64,7 +52,7 @@ async function withLease(use) {
 
 async function renew(lease, sentAt, signal) {
   for (;;) {
-    await setTimeout(TTL_MS / 5, undefined, { signal })
+    await setTimeout(Math.max(0, sentAt + TTL_MS / 5 - performance.now()), undefined, { signal })
     // The TTL counts from when the last renewal was sent. A tenth is left for clock drift.
     const deadline = sentAt + 0.9 * TTL_MS
     sentAt = performance.now()

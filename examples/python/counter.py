@@ -4,14 +4,14 @@ import sys
 
 import balsa_pb2 as pb
 import balsa_pb2_grpc as rpc
-from cluster import connect
+from cluster import call, connect
 
 with connect() as channel:
     kv = rpc.KvStub(channel)
-    session = kv.OpenSession(pb.OpenSessionRequest(), timeout=60).session
+    session = call(kv.OpenSession, pb.OpenSessionRequest()).session
     for sequence, _ in enumerate(sys.stdin, start=1):
-        # gRPC retries with the same header, by which the cluster recognizes a duplicate.
+        # Every attempt has the same header, by which the cluster recognizes a duplicate.
         header = pb.RequestHeader(session=session, sequence=sequence, first_unacked=sequence)
         request = pb.IncrementRequest(key=b"examples/counter", amount=1, header=header)
-        print(kv.Increment(request, timeout=60).counter, flush=True)
-    kv.CloseSession(pb.CloseSessionRequest(session=session), timeout=60)
+        print(call(kv.Increment, request).counter, flush=True)
+    call(kv.CloseSession, pb.CloseSessionRequest(session=session))

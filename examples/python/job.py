@@ -10,7 +10,7 @@ from contextlib import contextmanager
 import grpc
 import balsa_pb2 as pb
 import balsa_pb2_grpc as rpc
-from cluster import connect
+from cluster import call, connect
 
 TTL_SECONDS = 15
 
@@ -22,13 +22,13 @@ def main(job_id: str) -> None:
     with renewed_lease(kv) as lease:
         lock = wait(locks.Lock, pb.LockRequest(name="examples/lock", lease=lease))
         work(f"holding the lock with token {lock.token}")
-        locks.Unlock(pb.UnlockRequest(name="examples/lock", lease=lease), timeout=60)
+        call(locks.Unlock, pb.UnlockRequest(name="examples/lock", lease=lease))
 
     with renewed_lease(kv) as lease:
         job = wait(locks.StartJob, pb.StartJobRequest(id=job_id, lease=lease))
         if job.decision == pb.JOB_DECISION_RUN:
             work(f"running the job with token {job.token}")
-            locks.FinishJob(pb.FinishJobRequest(handle=job.handle, succeeded=True), timeout=60)
+            call(locks.FinishJob, pb.FinishJobRequest(handle=job.handle, succeeded=True))
         print("the job is done")
 
 
@@ -38,7 +38,7 @@ def work(description: str) -> None:
 
 
 def wait(method, request):
-    """Calls without a deadline. A long wait can outlast gRPC's five attempts."""
+    """Calls without a deadline, which can cost the place in the queue. A wait can outlast gRPC's five attempts."""
     while True:
         try:
             return method(request)
@@ -52,17 +52,17 @@ def renewed_lease(kv: rpc.KvStub):
     """Yields a lease, and revokes it afterward. Exits if it may be lost, because the work must stop."""
     granted_at = time.monotonic()
     owner = pb.LeaseOwner(host=socket.gethostname(), pid=os.getpid(), since_ms=int(time.time() * 1000))
-    lease = kv.GrantLease(pb.GrantLeaseRequest(ttl_ms=TTL_SECONDS * 1000, owner=owner), timeout=60).lease
+    lease = call(kv.GrantLease, pb.GrantLeaseRequest(ttl_ms=TTL_SECONDS * 1000, owner=owner)).lease
     finished = threading.Event()
 
     def renew() -> None:
         sent_at = granted_at
-        while not finished.wait(TTL_SECONDS / 5):
+        while not finished.wait(sent_at + TTL_SECONDS / 5 - time.monotonic()):
             # The TTL counts from when the last renewal was sent. A tenth is left for clock drift.
             deadline, sent_at = sent_at + 0.9 * TTL_SECONDS, time.monotonic()
             request = pb.KeepLeaseAliveRequest(leases=[lease])
             try:
-                if kv.KeepLeaseAlive(request, timeout=deadline - sent_at).leases[0].ttl_ms == 0:
+                if call(kv.KeepLeaseAlive, request, timeout=deadline - sent_at).leases[0].ttl_ms == 0:
                     raise RuntimeError("it expired or was revoked")
             except (grpc.RpcError, RuntimeError) as error:
                 print(f"lost the lease: {error}", file=sys.stderr)
@@ -75,7 +75,7 @@ def renewed_lease(kv: rpc.KvStub):
     finally:
         finished.set()
         renewer.join()
-        kv.RevokeLease(pb.RevokeLeaseRequest(lease=lease), timeout=60)
+        call(kv.RevokeLease, pb.RevokeLeaseRequest(lease=lease))
 
 
 if len(sys.argv) != 2:

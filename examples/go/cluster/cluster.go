@@ -12,10 +12,12 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
+	"google.golang.org/grpc/status"
 )
 
 // Connect returns a channel to all nodes, with TLS, a token and retries.
@@ -29,21 +31,39 @@ func Connect() *grpc.ClientConn {
 	nodes.InitialState(resolver.State{Addresses: addresses})
 	reconnect := backoff.DefaultConfig
 	reconnect.MaxDelay = time.Second
+	// Only pings move a waiting call or a watch away from a silent node. grpc-go allows no shorter interval.
+	pings := keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 1500 * time.Millisecond, PermitWithoutStream: true}
 	return Must(grpc.NewClient("balsa:///cluster",
 		grpc.WithResolvers(nodes),
 		grpc.WithTransportCredentials(credentials.NewTLS(tlsConfig())),
 		grpc.WithPerRPCCredentials(bearer(env("BALSA_TOKEN"))),
 		grpc.WithDefaultServiceConfig(string(Must(os.ReadFile("../service-config.json")))),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second}),
+		grpc.WithKeepaliveParams(pings),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: 20 * time.Second}),
 	))
 }
 
-// Call makes a unary call with a deadline, and exits if it fails despite gRPC's retries.
-func Call[In, Out any](method func(context.Context, In, ...grpc.CallOption) (Out, error), request In) Out {
+// Method is a unary method of a stub.
+type Method[In, Out any] func(context.Context, In, ...grpc.CallOption) (Out, error)
+
+// Call is like Retry with a timeout of a minute, and exits if the call fails.
+func Call[In, Out any](method Method[In, Out], request In) Out {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	return Must(method(ctx, request))
+	return Must(Retry(ctx, method, request))
+}
+
+// Retry makes a call that is safe to repeat. Attempt N gets N seconds, so a silent node cannot use up the timeout.
+func Retry[In, Out any](ctx context.Context, method Method[In, Out], request In) (Out, error) {
+	for timeout := time.Second; ; timeout += time.Second {
+		attempt, cancel := context.WithTimeout(ctx, timeout)
+		response, err := method(attempt, request)
+		cancel()
+		isTransient := status.Code(err) == codes.DeadlineExceeded || status.Code(err) == codes.Unavailable
+		if !isTransient || ctx.Err() != nil {
+			return response, err
+		}
+	}
 }
 
 // Must exits if there is an error.

@@ -17,7 +17,7 @@ func main() {
 	session := cluster.Call(kv.OpenSession, &balsa.OpenSessionRequest{}).Session
 	lines := bufio.NewScanner(os.Stdin)
 	for sequence := uint64(1); lines.Scan(); sequence++ {
-		// gRPC retries with the same header, by which the cluster recognizes a duplicate.
+		// Every attempt has the same header, by which the cluster recognizes a duplicate.
 		header := &balsa.RequestHeader{Session: session, Sequence: sequence, FirstUnacked: sequence}
 		request := &balsa.IncrementRequest{Key: []byte("examples/counter"), Amount: new(int64(1)), Header: header}
 		fmt.Println(cluster.Call(kv.Increment, request).GetCounter())

@@ -10,7 +10,6 @@ import (
 
 	balsa "example.com/app/balsa/v1"
 	"example.com/app/cluster"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -46,8 +45,8 @@ func work(description string, token uint64) {
 	fmt.Scanln()
 }
 
-// wait calls without a deadline. A long wait can outlast gRPC's five attempts.
-func wait[In, Out any](method func(context.Context, In, ...grpc.CallOption) (Out, error), request In) Out {
+// wait calls without a deadline, which can cost the place in the queue. A wait can outlast gRPC's five attempts.
+func wait[In, Out any](method cluster.Method[In, Out], request In) Out {
 	for {
 		response, err := method(context.Background(), request)
 		if status.Code(err) != codes.Unavailable {
@@ -74,11 +73,12 @@ func withLease(kv balsa.KvClient, use func(lease uint64)) {
 
 // renew keeps a lease alive until ctx ends. It exits if the lease may be lost, because the work must stop.
 func renew(ctx context.Context, kv balsa.KvClient, lease uint64, sentAt time.Time) {
-	for range time.Tick(ttl / 5) {
+	for {
+		time.Sleep(ttl/5 - time.Since(sentAt))
 		// The TTL counts from when the last renewal was sent. A tenth is left for clock drift.
-		attempt, cancel := context.WithDeadline(ctx, sentAt.Add(ttl*9/10))
+		renewal, cancel := context.WithDeadline(ctx, sentAt.Add(ttl*9/10))
 		sentAt = time.Now()
-		response, err := kv.KeepLeaseAlive(attempt, &balsa.KeepLeaseAliveRequest{Leases: []uint64{lease}})
+		response, err := cluster.Retry(renewal, kv.KeepLeaseAlive, &balsa.KeepLeaseAliveRequest{Leases: []uint64{lease}})
 		cancel()
 		switch {
 		case ctx.Err() != nil:
