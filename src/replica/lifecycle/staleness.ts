@@ -70,7 +70,9 @@ export class Staleness {
     const isLogStuck = last.commit > last.applicable && sample.applicable === last.applicable
     this.#logStuckMs = isLogStuck ? this.#logStuckMs + elapsedMs : 0
     this.stall = this.#findStall(sample)
-    this.isStale = this.stall !== undefined || this.#notCurrentMs >= this.#limitMs
+    // Neither a new leader nor a slow one excuses a node that gets no entries, as while it waits for a snapshot.
+    const isLeftBehind = !sample.isCaughtUp && this.#logStuckMs >= this.#limitMs
+    this.isStale = this.stall !== undefined || isLeftBehind || this.#notCurrentMs >= this.#limitMs
   }
 
   #findStall({ applied, commit, isLeaderBehind }: ProgressSample): Finding<'stalled'> | undefined {

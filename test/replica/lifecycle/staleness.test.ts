@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { conditionsOf, healthOf } from '../../../src/replica/health/conditions.ts'
+import { Staleness } from '../../../src/replica/lifecycle/staleness.ts'
 import { memberChange } from '../../../src/wire/members.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
 
@@ -42,6 +43,16 @@ const IMPAIRMENTS: readonly (readonly [string, typeof cutOff, RegExp])[] = [
 ]
 
 describe('a stale node', () => {
+  it('is one that gets no entries, even if its leader is slow, or comes and goes', () => {
+    const staleness = new Staleness(1000, { logWrites: { runningMs: 0 }, stateBlockedMs: () => 0 })
+    const behind = { isCaughtUp: false, isLeaderBehind: true, commit: 9, applicable: 1, applied: 1 }
+    const states = [0, 1, 2, 3, 4].map((second) => {
+      staleness.update({ ...behind, now: 1000 * second, hasLeader: second % 2 === 0 })
+      return staleness.isStale
+    })
+    assert.deepEqual(states, [false, false, false, true, true])
+  })
+
   for (const role of ['leader', 'follower', 'read replica'])
     for (const [impairment, set, cause] of IMPAIRMENTS)
       it(`is a ${role} while ${impairment}`, () =>
