@@ -15,6 +15,7 @@ import { type Observer, World } from './world.ts'
 import { MAX_TTL_MS } from './workload/lease-holder.ts'
 import { expectSlowLeaderToLeave } from './swarm/leadership.ts'
 import { Rng } from './engine/rng.ts'
+import { expectCatchUpOverFullUplink, limitBandwidth } from './swarm/full-uplink.ts'
 import { ImpairedMinority } from './swarm/impaired-minority.ts'
 import { failLeader } from './swarm/interrupted-writes.ts'
 import { ReadBursts } from './workload/read-bursts.ts'
@@ -102,6 +103,8 @@ class Run {
   execute(faults: Plan['faults']): RunResult {
     const startedAt = performance.now()
     const world = this.#world
+    const hasBandwidth = world.plan.swarm?.features.has('bandwidth')
+    if (hasBandwidth) limitBandwidth(world)
     for (const node of world.nodes) node.start()
     runMicrotasks()
     for (const client of [...world.clients, ...world.unaryClients, ...world.holders, ...world.takers])
@@ -142,6 +145,7 @@ class Run {
     this.#expectTimes()
     this.#expectAgreement()
     this.#expectWatchersCaughtUp()
+    if (hasBandwidth && world.breach === undefined) expectCatchUpOverFullUplink(world)
     if (world.plan.swarm?.features.has('impaired-minority') && world.breach === undefined)
       new ImpairedMinority(world).expectProgress()
     this.#expectLinearizable()

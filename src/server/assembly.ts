@@ -36,6 +36,8 @@ export interface Environment
   readonly mainClock?: Clock
   /** The CPU time that the process has used, in milliseconds. */
   readonly cpuMs: () => number
+  /** The total that the process has sent over the network. */
+  readonly sentBytes: () => number
   /** Opens streams to other nodes for Raft, and channels for forwarded calls. */
   readonly dial: Dial
   readonly openChannel: (address: string) => PeerChannel
@@ -221,6 +223,7 @@ function wireReplica(config: NodeConfig, loaded: LoadedReplica, env: Environment
     seed,
     transport: instruments?.wrapTransport?.(transport) ?? transport,
     clock: mainClock,
+    sentBytes: env.sentBytes,
     peerLost: (peer) => channels.lost(peer),
   })
   return { channels, replica, transport }

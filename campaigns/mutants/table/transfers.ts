@@ -152,6 +152,54 @@ export const TRANSFERS: readonly Mutant[] = [
     caughtBy: tests('replica/speed/handover.slow'),
   },
   {
+    name: 'slow-leader-blames-itself-for-snapshot',
+    mistake: 'A leader whose snapshot fills its uplink hands over',
+    edits: [
+      {
+        file: 'src/replica/speed/handover.ts',
+        find: `isExcused || this.#probe.mayBeCause`,
+        replace: `isExcused`,
+      },
+    ],
+    caughtBy: swarm('bandwidth', 'no archive', 'no low-memory', 'no priorities', 'no standby'),
+  },
+  {
+    name: 'slow-leader-blames-itself-for-upload',
+    mistake: 'A leader whose uploads or responses fill its uplink hands over',
+    edits: [
+      {
+        file: 'src/replica/speed/handover.ts',
+        find: `isSurge && ageMs < SURGE_MS`,
+        replace: `isSurge && ageMs < -SURGE_MS`,
+      },
+    ],
+    caughtBy: tests('replica/speed/own-traffic.slow'),
+  },
+  {
+    name: 'slow-leader-hides-behind-snapshot',
+    mistake: 'A leader that really is slow stays while it sends a snapshot',
+    edits: [
+      {
+        file: 'src/replica/speed/snapshot-probe.ts',
+        find: `this.#snapshots.pause()`,
+        replace: `this.#snapshots.resume()`,
+      },
+    ],
+    caughtBy: tests('replica/speed/own-traffic.slow'),
+  },
+  {
+    name: 'slow-leader-circles',
+    mistake: 'A new leader repeats the handover that did not help its predecessor',
+    edits: [
+      {
+        file: 'src/replica/speed/speed-monitor.ts',
+        find: `now, this.#slowLeader, this.#deps`,
+        replace: `now, undefined, this.#deps`,
+      },
+    ],
+    caughtBy: tests('replica/speed/own-traffic.slow'),
+  },
+  {
     name: 'slow-leader-gives-up-early',
     mistake: 'Both round trips of a transfer must fit in one election timeout',
     edits: [

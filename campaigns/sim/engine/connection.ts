@@ -4,6 +4,7 @@ import { connectMethod, watchMethod } from '../../../src/wire/services.ts'
 import type { Events } from './events.ts'
 import type { Link, NetworkWatcher } from './link.ts'
 import type { Process } from './process.ts'
+import type { Queue } from './queue.ts'
 import type { Rng } from './rng.ts'
 
 /** Something in transit: a frame, or a notification that the connection is opening or closing. */
@@ -24,6 +25,7 @@ interface Carrier {
   readonly rng: Rng
   readonly watcher: NetworkWatcher
   link(from: string, to: string): Link
+  uplink(host: string): Queue
   isReachable(one: string, other: string): boolean
   delay(link: Link): number
   remove(connection: Connection): void
@@ -130,6 +132,7 @@ export class End implements IncomingStream {
   readonly #connection: Connection
   readonly #to: string
   readonly #link: Link
+  readonly #uplink: Queue
   #listener: (MessageListener & Partial<IncomingListener>) | undefined
   /** Bytes that were sent but not yet read by the other side. */
   unsentBytes = 0
@@ -150,6 +153,7 @@ export class End implements IncomingStream {
     this.host = host
     this.#to = to
     this.#link = connection.network.link(host, to)
+    this.#uplink = connection.network.uplink(host)
   }
 
   /** Of the other side. */
@@ -177,17 +181,18 @@ export class End implements IncomingStream {
       network.watcher.lost(this.host, this.#to, frame)
       return
     }
+    const queuedMs = this.#uplink.add(network.events.now, frame.length)
     const run = (): void =>
       this.#connection.other(this)?.receive(this.host, frame, () => this.#onRead(frame.length))
     if (mayDisorder && network.rng.chance(link.reordering)) {
-      const late = network.delay(link) * network.rng.between(1, 30)
+      const late = queuedMs + network.delay(link) * network.rng.between(1, 30)
       network.events.after(late, () => this.#deliverOrHold({ isFrame: true, run }))
     } else {
-      this.arrive({ isFrame: true, run })
+      this.arrive({ isFrame: true, run }, queuedMs)
     }
     if (mayDisorder && network.rng.chance(link.duplication)) {
       const duplicate = (): void => this.#connection.other(this)?.receive(this.host, frame)
-      const late = network.delay(link) * network.rng.between(1, 100)
+      const late = queuedMs + network.delay(link) * network.rng.between(1, 100)
       network.events.after(late, () => this.#deliverOrHold({ isFrame: true, run: duplicate }))
     }
   }
@@ -228,9 +233,9 @@ export class End implements IncomingStream {
   }
 
   /** @internal Schedules an arrival at the other side, after everything sent earlier. */
-  arrive(arrival: Arrival): void {
+  arrive(arrival: Arrival, queuedMs = 0): void {
     const { network } = this.#connection
-    const delay = network.delay(this.#link)
+    const delay = queuedMs + network.delay(this.#link)
     this.#lastArrival = Math.max(this.#lastArrival, network.events.now + delay)
     network.events.schedule(this.#lastArrival, () => this.#deliverOrHold(arrival))
   }

@@ -57,6 +57,10 @@ function applyChanges(rows: Rows, changes: readonly Change[]): void {
   }
 }
 
+function sizeOf(rows: readonly Change[]): number {
+  return rows.reduce((bytes, [key, value]) => bytes + key.length + (value?.length ?? 0), 0)
+}
+
 /** A database opened by a process. */
 export class SimulatedDatabase implements Database {
   readonly #name: string
@@ -115,6 +119,7 @@ export class SimulatedDatabase implements Database {
         return io.write(sync ? io.syncMs : 0.05, `${name} cannot be written`, {
           sync,
           database: name,
+          bytes: sizeOf(changes),
           done: (durable) => {
             files.apply(changes, durable)
             io.watcher.written(name, changes, durable)
@@ -154,8 +159,8 @@ export class SimulatedDatabase implements Database {
     let position = 0
     return {
       async nextv(count) {
-        await io.wait(0.03)
         const page = found.slice(position, (position += count))
+        await io.wait(0.03, sizeOf(page))
         return page.map(([key, value]) => [Buffer.from(key, 'latin1'), Buffer.from(value)])
       },
       async close() {},

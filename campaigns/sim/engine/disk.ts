@@ -3,6 +3,7 @@ import { damaged, openFailure, writeFailure } from '../../../src/storage/disk-fa
 import type { Database, DatabaseOptions, DiskSpace, SlotFile } from '../../../src/storage/disk.ts'
 import type { DiskWithCopy } from '../../../src/storage/recovery/copy.ts'
 import { type DiskBehavior, type DiskWatcher, Io, noSpace } from './io.ts'
+import { Queue } from './queue.ts'
 import type { Rng } from './rng.ts'
 import { DatabaseFiles, SimulatedDatabase } from './database.ts'
 import type { Events } from './events.ts'
@@ -45,6 +46,8 @@ export class SimulatedDisk {
   readonly events: Events
   readonly rng: Rng
   readonly watcher: DiskWatcher
+  /** Writes and scans share it. */
+  readonly queue = new Queue()
   readonly #databases = new Map<string, DatabaseFiles>()
   readonly #files = new Map<string, Uint8Array>()
   readonly #slotFiles = new Map<string, SlotFileContent>()

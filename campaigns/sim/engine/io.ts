@@ -1,6 +1,7 @@
 import { writeFailure } from '../../../src/storage/disk-failure.ts'
 import type { Events } from './events.ts'
 import type { Process } from './process.ts'
+import type { Queue } from './queue.ts'
 import type { Rng } from './rng.ts'
 import type { Change } from './rows.ts'
 
@@ -46,6 +47,7 @@ export interface DiskWatcher {
 interface Device {
   readonly behavior: DiskBehavior
   readonly events: Events
+  readonly queue: Queue
   readonly rng: Rng
   readonly watcher: DiskWatcher
   readonly inFlight: Set<(power: boolean) => void>
@@ -91,9 +93,9 @@ export class Io {
   }
 
   /** Simulates the latency of a read. */
-  wait(minMs: number): Promise<void> {
+  wait(minMs: number, bytes = 0): Promise<void> {
     return new Promise((resolve) => {
-      const time = this.#disk.latency(minMs)
+      const time = this.#durationMs(minMs, bytes)
       this.#disk.events.after(time, () => this.#process.deliver(resolve))
     })
   }
@@ -126,9 +128,15 @@ export class Io {
           })
         }
       }
-      let event = events.after(this.#disk.latency(minMs) + (work.sync ? behavior.addedSyncMs : 0), end)
+      const durationMs = this.#durationMs(minMs, work.bytes ?? 0)
+      let event = events.after(durationMs + (work.sync ? behavior.addedSyncMs : 0), end)
       inFlight.add(onCrash)
     })
+  }
+
+  #durationMs(minMs: number, bytes: number): number {
+    const disk = this.#disk
+    return disk.queue.add(disk.events.now, bytes) + disk.latency(minMs)
   }
 
   #failureNow(work: PendingWrite, behavior: DiskBehavior): Error | undefined {
@@ -150,6 +158,7 @@ export class Io {
 interface PendingWrite {
   readonly sync: boolean
   readonly database?: string
+  readonly bytes?: number
   /** Applies the write when it completes. If `durable`, a power loss cannot undo it. */
   done(durable: boolean): void
   what(): string

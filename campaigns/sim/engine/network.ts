@@ -1,6 +1,7 @@
 import type { Field } from '../../../src/rpc/http2/hpack.ts'
 import type { Dial, IncomingStream } from '../../../src/rpc/message-stream.ts'
 import { Link, type NetworkWatcher } from './link.ts'
+import { Queue } from './queue.ts'
 import type { Rng } from './rng.ts'
 import { Connection } from './connection.ts'
 import type { Events } from './events.ts'
@@ -34,6 +35,7 @@ export class Network {
   /** The minimum latency of a frame, in milliseconds. */
   readonly latencyMs: number
   readonly #links = new Map<string, Link>()
+  readonly #uplinks = new Map<string, Queue>()
   /** Keyed by address and path. */
   readonly #listeners = new Map<string, Listener>()
   readonly #connections = new Set<Connection>()
@@ -53,6 +55,16 @@ export class Network {
       this.#links.set(name, link)
     }
     return link
+  }
+
+  /** Everything that a host sends passes through its uplink. */
+  uplink(host: string): Queue {
+    let uplink = this.#uplinks.get(host)
+    if (uplink === undefined) {
+      uplink = new Queue()
+      this.#uplinks.set(host, uplink)
+    }
+    return uplink
   }
 
   /** Registers a process's handlers, by path, for streams dialed to an address. */

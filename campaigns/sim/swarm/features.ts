@@ -24,6 +24,7 @@ export const FEATURES = Object.freeze([
   'sessionless-writes',
   'tunnel',
   'impaired-minority',
+  'bandwidth',
 ] as const)
 
 export type Feature = (typeof FEATURES)[number]

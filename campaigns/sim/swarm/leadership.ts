@@ -1,3 +1,4 @@
+import type { NodeId } from '../../../src/raft/types.ts'
 import { runMicrotasks } from '../engine/microtasks.ts'
 import { Rng } from '../engine/rng.ts'
 import { slowDown } from '../slow-node.ts'
@@ -8,18 +9,14 @@ import type { World } from '../world.ts'
 const SETTLED_MS = 16_000
 
 /** Includes the backoff after the attempts that were made during the faults. */
-const LIMIT_MS = 90_000
+export const LIMIT_MS = 90_000
 
 const WRITE_INTERVAL_MS = 500
 
 /** In an otherwise healthy cluster, a clearly slow leader leaves, and then leadership settles. */
 export function expectSlowLeaderToLeave(world: World): void {
-  const { events, plan } = world
-  // An operator may have chosen the leader of this term.
-  world.leaderNode?.replica?.leadership.transferTo(undefined, false).catch(() => {})
-  writeUntil(world, 3 * plan.electionMs, () => false)
-  if (!writeUntil(world, LIMIT_MS, () => world.leader !== undefined))
-    return world.broken('liveness', 'no leader')
+  const { plan } = world
+  if (!replaceLeader(world)) return
   const slow = world.leader!
   const { voters } = world.invariants.shadows.get(slow)!.configuration
   if (voters.length < 3) return
@@ -27,20 +24,37 @@ export function expectSlowLeaderToLeave(world: World): void {
   const mustLeave = voters.some((id) => id !== slow && priorityOf(id) >= priorityOf(slow))
   const aspect = Rng.of(plan.seed, 'slow leader').pick(['roundTripMs', 'syncMs'] as const)
   const undo = slowDown(world, slow, aspect, aspect === 'syncMs' ? 140 : 180)
+  if (settle(world, mustLeave ? slow : undefined))
+    world.countRequest(mustLeave ? 'slow leaders replaced' : 'slow leaders kept by priority')
+  undo()
+}
+
+/** Starts a new term, because an operator may have chosen the leader of this one. */
+export function replaceLeader(world: World): boolean {
+  world.leaderNode?.replica?.leadership.transferTo(undefined, false).catch(() => {})
+  writeUntil(world, 3 * world.plan.electionMs, () => false)
+  const hasLeader = writeUntil(world, LIMIT_MS, () => world.leader !== undefined)
+  if (!hasLeader) world.broken('liveness', 'no leader')
+  return hasLeader
+}
+
+/** Expects leadership to settle, but not at the slow node. */
+export function settle(world: World, slow: NodeId | undefined): boolean {
+  const { events } = world
   let last = { leaders: 0, at: 0 }
   const isSettled = writeUntil(world, LIMIT_MS, () => {
     const leaders = world.invariants.leaders.size
     if (leaders !== last.leaders) last = { leaders, at: events.now }
-    return events.now - last.at >= SETTLED_MS && !(mustLeave && world.leader === slow)
+    return events.now - last.at >= SETTLED_MS && (slow === undefined || world.leader !== slow)
   })
-  undo()
-  if (isSettled) world.countRequest(mustLeave ? 'slow leaders replaced' : 'slow leaders kept by priority')
-  else if (events.now - last.at < SETTLED_MS) world.broken('liveness', 'leadership does not settle')
-  else world.broken('liveness', `${slow} stays the leader, although its ${aspect} is far above the others'`)
+  if (isSettled) return true
+  if (events.now - last.at < SETTLED_MS) world.broken('liveness', 'leadership does not settle')
+  else world.broken('liveness', `${slow} stays the leader, although it is far slower than the others`)
+  return false
 }
 
 /** Disks are measured only while there are writes. */
-function writeUntil(world: World, limitMs: number, isDone: () => boolean): boolean {
+export function writeUntil(world: World, limitMs: number, isDone: () => boolean): boolean {
   const key = Buffer.from(`${UNTRACKED_PREFIX}missing`)
   for (let elapsed = 0; elapsed < limitMs && world.breach === undefined; elapsed += WRITE_INTERVAL_MS) {
     if (isDone()) return true

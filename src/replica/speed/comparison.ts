@@ -11,6 +11,13 @@ const UNKNOWN: Estimate = Object.freeze({ lowMs: 0, highMs: Infinity })
 
 export type Slowness = Finding<'disk slow' | 'link slow'>
 
+/** A leader that seems slower than another voter. */
+export interface SlowLeader {
+  readonly id: NodeId
+  readonly commitMs: number
+  readonly kind: Slowness['kind']
+}
+
 /**
  * Compares the voters as leaders. It sets one's low estimates against the other's high ones, so noise, load and
  * missing reports never make a difference look larger. No duration is slow in itself, because fixed thresholds handle
@@ -34,6 +41,15 @@ export class Comparison {
   mayBeFaster(id: NodeId, than: NodeId): boolean {
     const isKnown = this.commitMs(id, 'highMs') < Infinity
     return isKnown && isClearlyLess(this.commitMs(id, 'lowMs'), this.commitMs(than, 'lowMs'))
+  }
+
+  /** Returns undefined unless another voter may be faster. */
+  slownessOf(id: NodeId): SlowLeader | undefined {
+    const faster = this.#voters.filter((other) => this.mayBeFaster(other, id))
+    if (faster.length === 0) return undefined
+    const syncMs = this.#sync(id).lowMs
+    const isDisk = faster.some((other) => isClearlyLess(this.commitMs(other, 'lowMs'), syncMs))
+    return { id, commitMs: this.commitMs(id, 'lowMs'), kind: isDisk ? 'disk slow' : 'link slow' }
   }
 
   /** A weaker test, for a leader that must leave anyway. It also counts load, and syncs from before an idle period. */
@@ -81,6 +97,6 @@ export class Comparison {
   }
 }
 
-function isClearlyLess(ms: number, thanMs: number): boolean {
+export function isClearlyLess(ms: number, thanMs: number): boolean {
   return thanMs >= FACTOR * ms && thanMs >= ms + MARGIN_MS
 }

@@ -9,10 +9,11 @@ import type { ImpairmentOf } from '../lifecycle/follower-health.ts'
 import { priorityOf } from '../lifecycle/leadership-transfer.ts'
 import type { LifecycleDeps } from '../lifecycle/readiness.ts'
 import { LONG_ROUND_TRIP_MS } from '../reads/read-pacer.ts'
-import { Comparison, type Slowness } from './comparison.ts'
+import { Comparison, type SlowLeader, type Slowness } from './comparison.ts'
 import { SyncTimes } from './estimates.ts'
+import { Handover, type OwnTraffic } from './handover.ts'
 import { Pinger, type PingOwner, PingStream } from './ping-stream.ts'
-import { Survey, surveyPauseMs } from './survey.ts'
+import { surveyPauseMs } from './survey.ts'
 
 /** The interval between two reports, in milliseconds. It doubles while the log is idle. */
 export const REPORT_MS = 500
@@ -29,7 +30,7 @@ const CONDITION_AFTER_MS = 5000
 /** A leader that an operator has chosen stays for this many milliseconds, however slow it is. */
 export const MANUAL_HOLD_MS = 600_000
 
-interface SpeedMonitorDeps extends Omit<LifecycleDeps, 'raft' | 'state'> {
+interface SpeedMonitorDeps extends Omit<LifecycleDeps, 'raft' | 'state'>, OwnTraffic {
   readonly transport: Pick<Transport, 'dialPings'>
   readonly logWrites: Stopwatch
   readonly impairmentOf: ImpairmentOf
@@ -54,7 +55,9 @@ export class SpeedMonitor implements PingOwner {
   readonly #syncTimes = new SyncTimes()
   #totals = { writes: 0, writeMs: 0, busyMs: 0 }
   #recentWrites = 0
-  #leadership: { readonly term: number; readonly survey: Survey } | undefined
+  #leadership: { readonly term: number; readonly handover: Handover } | undefined
+  /** Each voter sees for itself that the leader is slow, so its successor needs no message from it. */
+  #slowLeader: (SlowLeader & { readonly at: number }) | undefined
   #slowSince: number | undefined
   #slowness: { readonly cause: Slowness; readonly at: number } | undefined
   #timer: Timer | undefined
@@ -80,9 +83,9 @@ export class SpeedMonitor implements PingOwner {
 
   /** The voters to which this leader should hand over. */
   get faster(): readonly NodeId[] {
-    const { survey, term } = this.#leadership ?? {}
-    return survey?.faster.length && term === this.#deps.driver.status.term && !this.#isHeld
-      ? survey.faster
+    const { handover, term } = this.#leadership ?? {}
+    return handover?.targets.length && term === this.#deps.driver.status.term && !this.#isHeld
+      ? handover.targets
       : []
   }
 
@@ -166,7 +169,7 @@ export class SpeedMonitor implements PingOwner {
       others.filter((peer) => priorityOf(peer) <= priority).map(({ id }) => id),
       now,
     )
-    this.report = { ...own, isSurveying: this.#leadership?.survey.isRunning === true }
+    this.report = { ...own, isSurveying: this.#leadership?.handover.survey.isRunning === true }
     for (const pinger of this.#pingers.values()) pinger.ping()
   }
 
@@ -215,18 +218,26 @@ export class SpeedMonitor implements PingOwner {
 
   #survey(equals: readonly NodeId[], now: number): void {
     const { driver, impairmentOf } = this.#deps
-    const { role, term } = driver.status
-    if (role !== 'leader' || equals.length === 0 || this.#isHeld) this.#leadership = undefined
-    else if (this.#leadership?.term !== term) this.#leadership = { term, survey: new Survey(this.id) }
-    this.#leadership?.survey.update(
-      now,
-      this.comparison,
-      equals.filter((id) => impairmentOf(id) === undefined),
-    )
+    const { leader, role, term } = driver.status
+    if (role !== 'leader' || this.#leadership?.term !== term) {
+      this.#leadership?.handover.end()
+      this.#leadership = undefined
+    }
+    if (this.#slowLeader !== undefined && now - this.#slowLeader.at > SILENCE_MS) this.#slowLeader = undefined
+    if (role !== 'leader') {
+      const slow = leader !== undefined && this.#isSurveying && this.comparison.slownessOf(leader)
+      if (slow) this.#slowLeader = { ...slow, at: now }
+      return
+    }
+    this.#leadership ??= { term, handover: new Handover(this.id, now, this.#slowLeader, this.#deps) }
+    const candidates = this.#isHeld ? [] : equals.filter((id) => impairmentOf(id) === undefined)
+    this.#leadership.handover.update(now, this.comparison, candidates)
   }
 
   #diagnose(others: readonly NodeId[], now: number): void {
-    const faster = others.find((id) => this.comparison.isClearlyFaster(id, this.id))
+    const faster = this.#leadership?.handover.isOwnTraffic
+      ? undefined
+      : others.find((id) => this.comparison.isClearlyFaster(id, this.id))
     this.#slowSince = faster === undefined ? undefined : (this.#slowSince ?? now)
     if (faster !== undefined && (now - this.#slowSince! >= CONDITION_AFTER_MS || this.faster.length > 0))
       this.#slowness = { cause: this.comparison.causeOf(this.id, faster), at: now }

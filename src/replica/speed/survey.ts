@@ -21,7 +21,7 @@ export function surveyPauseMs(voters: number): number {
 }
 
 /**
- * Decides, for one term, whether the leader should hand over. A few pings per second cannot distinguish a lossy link
+ * Decides, for one term, which voters are faster than the leader. A few pings per second cannot distinguish a lossy link
  * from an unlucky one. So a sign of slowness only starts a survey, in which all links are measured at a high rate,
  * and the decision waits until those round trips fill the window.
  */
@@ -52,7 +52,7 @@ export class Survey {
       now - this.#suspectedAt >= SUSPICION_INTERVAL_MS &&
       candidates.some((id) => comparison.mayBeFaster(id, this.#leader))
     if (isSuspected) this.#suspectedAt = now
-    if (faster.length > 0 || hasStalled) this.#endsAt = now + LINGER_MS
+    if (faster.length > 0 || (hasStalled && candidates.length > 0)) this.#endsAt = now + LINGER_MS
     this.#endsAt = Math.max(this.#endsAt, this.#suspectedAt + WINDOW_MS)
     this.isRunning = now < this.#endsAt
     this.#fasterSince = new Map(faster.map((id) => [id, this.#fasterSince.get(id) ?? now]))

@@ -31,9 +31,13 @@ interface OutgoingSnapshot {
  * the follower rejoins with a new disk.
  */
 export class SnapshotSender {
+  /** The total size of the chunks of all transfers. */
+  sentBytes = 0
   readonly #deps: SnapshotSenderDeps
   readonly #inProgress = new Map<NodeId, OutgoingSnapshot>()
   #nextId: number
+  /** While paused, the callbacks that resume the transfers. */
+  #paused: (() => void)[] | undefined
 
   constructor(deps: SnapshotSenderDeps) {
     this.#deps = deps
@@ -68,6 +72,23 @@ export class SnapshotSender {
   /** Cancels all transfers, because this node is stopping or is no longer the leader. */
   cancel(): void {
     for (const outgoing of this.#inProgress.values()) cancelTransfer(outgoing)
+    this.resume()
+  }
+
+  /** Holds back the chunks of all transfers. */
+  pause(): void {
+    this.#paused ??= []
+  }
+
+  resume(): void {
+    for (const resume of this.#paused ?? []) resume()
+    this.#paused = undefined
+  }
+
+  async #admit(bytes: number): Promise<void> {
+    const paused = this.#paused
+    if (paused !== undefined) await new Promise<void>((resume) => paused.push(resume))
+    this.sentBytes += bytes
   }
 
   async #takeAndTransfer(outgoing: OutgoingSnapshot): Promise<LogPosition | undefined> {
@@ -87,7 +108,8 @@ export class SnapshotSender {
     outgoing.position = position
     const { logger, transport } = this.#deps
     logger.info({ peer: to, index: position.index }, `sending a snapshot to ${to}`)
-    const source = new Source(snapshot, { term, id: this.#nextId++, meta: encoded })
+    const offer = { term, id: this.#nextId++, meta: encoded }
+    const source = new Source(snapshot, offer, (size) => this.#admit(size))
     outgoing.transfer = transport.sendSnapshot(to, source)
     const delivered = await outgoing.transfer.done
     const { chunks, bytes } = source
@@ -108,12 +130,18 @@ function cancelTransfer(outgoing: OutgoingSnapshot): void {
 class Source implements SnapshotSource {
   readonly offer: SnapshotSource['offer']
   readonly #snapshot: StateSnapshot
+  readonly #admit: (bytes: number) => Promise<void>
   /** Cursors positioned after the most recent chunks, keyed by the number of chunks before them. */
   readonly #cursors = new Map<number, SnapshotCursor>()
   chunks = 0
   bytes = 0
 
-  constructor(snapshot: StateSnapshot, offer: SnapshotSource['offer']) {
+  constructor(
+    snapshot: StateSnapshot,
+    offer: SnapshotSource['offer'],
+    admit: (bytes: number) => Promise<void>,
+  ) {
+    this.#admit = admit
     this.#snapshot = snapshot
     this.offer = offer
   }
@@ -130,6 +158,7 @@ class Source implements SnapshotSource {
       this.#cursors.delete(end.chunks - KEPT_CURSORS)
       this.chunks = end.chunks
       this.bytes = end.bytes
+      await this.#admit(bytes.length)
       yield { bytes, last }
     }
   }

@@ -54,6 +54,8 @@ export interface ReplicaDeps {
   readonly featureLevel?: number | undefined
   /** This node's client address. */
   readonly clientAddress: string
+  /** The total that this node has sent over the network. Without it, only snapshots count as its own traffic. */
+  readonly sentBytes?: (() => number) | undefined
   /** Called when the connection to a peer is lost. */
   readonly peerLost?: (id: NodeId) => void
   /** Receives the errors of reads and observers. Default: they stop the node. */
@@ -290,7 +292,7 @@ function lifecycleParts(
   deps: ReplicaDeps,
   { directory, events, logWrites, members, notes, raft, state }: CoreParts,
   { clientAddressOf, memory, peers, spaceGuard }: GuardParts,
-  { checkpointer, driver }: DrivenParts,
+  { checkpointer, driver, snapshotSender }: DrivenParts,
 ): LifecycleParts {
   const { electionMs, id } = config
   const { clientAddress, clock, logger } = deps
@@ -318,7 +320,8 @@ function lifecycleParts(
     ownPeerAddress: () => addresses.own,
     incarnationOf: (node) => (node === id ? incarnation : directory.peerIncarnations().get(node)),
   })
-  const { leadership, speed } = leadershipParts(config, deps, shared, { driver, followers, logWrites })
+  const parts = { driver, followers, logWrites, snapshotSender }
+  const { leadership, speed } = leadershipParts(config, deps, shared, parts)
   const staleness = new Staleness(electionMs, { logWrites, stateBlockedMs: () => checkpointer.blockedMs })
   const readiness = new Readiness(config, { ...shared, events, peers, staleness })
   const departure = new Departure(config, { ...shared, followers, logger })
@@ -360,12 +363,21 @@ function lifecycleParts(
 
 function leadershipParts(
   { electionMs, leaderPriority: priority }: NodeConfig,
-  { logger, transport }: ReplicaDeps,
+  { logger, sentBytes, transport }: ReplicaDeps,
   shared: LifecycleDeps,
-  { driver, followers, logWrites }: Pick<ReplicaParts, 'driver' | 'followers' | 'logWrites'>,
+  parts: Pick<ReplicaParts, 'driver' | 'followers' | 'logWrites' | 'snapshotSender'>,
 ): Pick<LifecycleParts, 'leadership' | 'speed'> {
+  const { driver, followers, logWrites, snapshotSender: snapshots } = parts
   const impairmentOf: ImpairmentOf = (node) => impairmentIn(followers.reportOf(node))
-  const speed = new SpeedMonitor({ ...shared, impairmentOf, logWrites, priority, transport })
+  const speed = new SpeedMonitor({
+    ...shared,
+    impairmentOf,
+    logWrites,
+    priority,
+    sentBytes,
+    snapshots,
+    transport,
+  })
   const leadership = new LeadershipTransfer({
     ...shared,
     driver,

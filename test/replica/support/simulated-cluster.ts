@@ -98,8 +98,8 @@ export class SimulatedCluster {
     this.#disks.get(id)!.behavior.hangs = hangs
   }
 
-  write(value = 'v'): void {
-    const write = new RecordedWrite('k', value)
+  write(value = 'v', key = 'k'): void {
+    const write = new RecordedWrite(key, value)
     this.replica(this.leader).store.write(decodeCommand(write.data), write)
   }
 
@@ -152,6 +152,7 @@ export class SimulatedCluster {
       logger,
       clock,
       scheduler: new Scheduler(clock),
+      sentBytes: () => this.network.uplink(id).totalBytes,
       seed: this.ids.indexOf(id),
     })
     const handlers = new Map(transport.streamHandlers)

@@ -1,0 +1,61 @@
+import { Rng } from '../engine/rng.ts'
+import type { SimulatedNode } from '../node.ts'
+import { slowDown } from '../slow-node.ts'
+import { UNTRACKED_PREFIX } from '../workload/operation.ts'
+import type { World } from '../world.ts'
+import { LIMIT_MS, replaceLeader, settle, writeUntil } from './leadership.ts'
+
+/** The data takes 17 s to pass through an uplink, which is longer than a leader needs to find itself slow. */
+const UPLINK_BYTES_PER_MS = 400
+const VALUE_BYTES = 250_000
+const KEYS = Array.from({ length: 28 }, (_, i) => Buffer.from(`${UNTRACKED_PREFIX}large${i}`))
+
+/** Gives every machine a narrow uplink and a disk of limited throughput. */
+export function limitBandwidth({ network, nodes, plan }: World): void {
+  const rng = Rng.of(plan.seed, 'bandwidth')
+  const uplink = { bytesPerMs: UPLINK_BYTES_PER_MS, maxWaitMs: rng.pick([60, 120]) }
+  const diskBytesPerMs = rng.pick([20_000, 200_000])
+  for (const { disk, id } of nodes) {
+    Object.assign(network.uplink(id), uplink)
+    disk.queue.bytesPerMs = diskBytesPerMs
+  }
+}
+
+/** A follower catches up over a full uplink. Its leader leaves only if it really is slow, and leadership settles. */
+export function expectCatchUpOverFullUplink(world: World): void {
+  const { invariants, plan } = world
+  // The data would not fit, or leadership would move for another reason.
+  if (plan.swarm!.memory.size > 0 || plan.priorities.size > 0 || plan.nodes < 3) return
+  // The checks of archives and standbys read all the data after every entry, which would take too long.
+  if (world.swarm!.sites !== undefined || !replaceLeader(world)) return
+  const rng = Rng.of(plan.seed, 'full uplink')
+  const laggard = rng.pick(world.nodes.filter(({ id }) => id !== world.leader))
+  fillWithout(world, laggard)
+  const { committedIndex } = invariants
+  const [leader, terms] = [world.leader, invariants.leaders.size]
+  if (leader === undefined) return world.broken('liveness', 'no leader')
+  const isSlow = rng.chance(0.3) && invariants.shadows.get(leader)!.configuration.voters.length > 2
+  const undo = slowDown(world, leader, 'roundTripMs', isSlow ? 120 : 0)
+
+  if (!writeUntil(world, LIMIT_MS, () => (laggard.replica?.applied.index ?? 0) >= committedIndex))
+    world.broken('full uplink', `${laggard.id} did not catch up`)
+  settle(world, isSlow ? leader : undefined)
+  const handovers = invariants.leaders.size - terms
+  if (handovers > Number(isSlow))
+    world.broken('full uplink', `leadership moved ${handovers} times while ${laggard.id} caught up`)
+  world.countRequest(`catch-ups over the full uplink of a ${isSlow ? 'slow' : 'healthy'} leader`)
+  undo()
+}
+
+function fillWithout(world: World, laggard: SimulatedNode): void {
+  for (const id of world.ids) world.network.uplink(id).bytesPerMs = Infinity
+  laggard.crash(false)
+  for (const key of KEYS) {
+    void world.writeAsRoot({ type: 'put', key, value: Buffer.alloc(VALUE_BYTES, key) })
+    world.until(world.events.now + 100)
+  }
+  // Meanwhile, the log is trimmed, and watchers receive the data.
+  writeUntil(world, 8000, () => false)
+  limitBandwidth(world)
+  laggard.start()
+}
