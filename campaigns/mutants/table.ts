@@ -6,6 +6,7 @@ import { FAST_WRITES } from './table/fast-writes.ts'
 import { GUARDS } from './table/guards.ts'
 import { COMPACTION } from './table/history.ts'
 import { IMPAIRMENTS } from './table/impairments.ts'
+import { SUSPENSIONS } from './table/suspensions.ts'
 import { JOBS } from './table/jobs.ts'
 import { LEASE_READS } from './table/lease-reads.ts'
 import { LEASES } from './table/leases.ts'
@@ -51,6 +52,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...JOBS,
   ...ADDRESSES,
   ...IMPAIRMENTS,
+  ...SUSPENSIONS,
   ...PERMISSIONS,
   ...TOKENS,
   ...SERVING,

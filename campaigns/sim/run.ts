@@ -17,6 +17,7 @@ import { expectSlowLeaderToLeave } from './swarm/leadership.ts'
 import { Rng } from './engine/rng.ts'
 import { expectCatchUpOverFullUplink, limitBandwidth } from './swarm/full-uplink.ts'
 import { ImpairedMinority } from './swarm/impaired-minority.ts'
+import { SuspendedClient } from './swarm/suspended-client.ts'
 import { failLeader } from './swarm/interrupted-writes.ts'
 import { ReadBursts } from './workload/read-bursts.ts'
 import { skewWallClocks, writeWithoutRecentStamp } from './swarm/wall-clocks.ts'
@@ -146,6 +147,8 @@ class Run {
     this.#expectAgreement()
     this.#expectWatchersCaughtUp()
     if (hasBandwidth && world.breach === undefined) expectCatchUpOverFullUplink(world)
+    if (world.plan.swarm?.features.has('suspended-client') && world.breach === undefined)
+      new SuspendedClient(world).expectRecovery()
     if (world.plan.swarm?.features.has('impaired-minority') && world.breach === undefined)
       new ImpairedMinority(world).expectProgress()
     this.#expectLinearizable()

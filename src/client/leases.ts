@@ -3,6 +3,7 @@ import { AbortedError, type BalsaError, TimeoutError } from '../errors.ts'
 import { type LeaseOwner, type LeaseStatus, LONG_LEASE_MS } from '../wire/leases.ts'
 import { MAX_REQUEST_ITEMS } from '../wire/reads.ts'
 import { type CallOptions, checkCount, checkObject } from './arguments.ts'
+import { currentMoment, maxElapsedMs, type Moment, suspendedMs } from './moment.ts'
 import { promiseOf } from './promise.ts'
 import type { FollowedCluster } from './dispatch/followed-cluster.ts'
 import type { Requests } from './requests.ts'
@@ -69,6 +70,15 @@ const BATCH_FRACTION = 1 / 12
  */
 const SAFE_FRACTION = 0.9
 
+/** No event reports that the machine has woken, so the two clocks are compared this often, in milliseconds. */
+const WAKE_CHECK_MS = 500
+
+/**
+ * After an apparent suspension, the cluster has this many milliseconds, plus two round trips, to confirm a lease. Only
+ * its response can show that the wall clock was merely stepped.
+ */
+const WAKE_GRACE_MS = 2000
+
 /** The maximum delay that a timer accepts, in milliseconds. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 
@@ -78,7 +88,11 @@ interface HeldLease {
   readonly ttlMs: number
   readonly ended: AbortController
   /** When the last successful renewal was sent. The nodes start counting later than this. */
-  sentAt: number
+  sentAt: Moment
+  /** How long that renewal took. */
+  roundTripMs: number
+  /** What is left of `WAKE_GRACE_MS`, from an apparent suspension until the next successful renewal. */
+  graceMs?: number | undefined
   /** When the next renewal is due; Infinity while one is in flight. */
   renewAt: number
   /** The error of the last renewal, if the cluster refused it. */
@@ -89,7 +103,7 @@ interface HeldLease {
 }
 
 /**
- * Keeps all of a client's leases alive, with a single timer and one request for those that are due at about the same
+ * Keeps all of a client's leases alive, with shared timers and one request for those that are due at about the same
  * time.
  */
 export class LeaseHolder {
@@ -101,6 +115,7 @@ export class LeaseHolder {
   readonly #held = new Set<HeldLease>()
   #timer: Timer | undefined
   #timerAt = Infinity
+  #suspensionTimer: Timer | undefined
   #closed = false
 
   constructor(cluster: FollowedCluster, requests: Requests, clock: Clock, tokens?: TokenRenewal) {
@@ -122,11 +137,11 @@ export class LeaseHolder {
   grant(terms: LeaseTerms & CallOptions): Promise<Lease> {
     return promiseOf('lease', undefined, (resolve, reject) => {
       const { ttlMs, ...options } = checkObject(terms)
-      let sentAt = this.#clock.now()
+      let sentAt = currentMoment(this.#clock)
       const operation = { type: 'grantLease', lease: 0n, ttlMs: checkCount('ttlMs', ttlMs) } as const
       const complete = ({ lease = 0n }: { readonly lease?: bigint | undefined }): void =>
         resolve(this.#hold(heldLease(lease, ttlMs, sentAt)))
-      this.#requests.write(operation, options, complete, reject, () => (sentAt = this.#clock.now()))
+      this.#requests.write(operation, options, complete, reject, () => (sentAt = currentMoment(this.#clock)))
     })
   }
 
@@ -136,11 +151,11 @@ export class LeaseHolder {
    */
   grantAs(id: bigint, { ttlMs, ...options }: LeaseTerms & CallOptions, owner?: LeaseOwner): Promise<Lease> {
     return promiseOf('lease', undefined, (resolve, reject) => {
-      const held = { ...heldLease(id, ttlMs, this.#clock.now()), revocation: paced({}) }
+      const held = { ...heldLease(id, ttlMs, currentMoment(this.#clock)), revocation: paced({}) }
       // Under a rate limit, the grant may wait in this client for longer than the TTL.
       const onSend = (): void => {
-        held.sentAt = this.#clock.now()
-        held.renewAt = held.sentAt + ttlMs * RENEW_FRACTION
+        held.sentAt = currentMoment(this.#clock)
+        held.renewAt = held.sentAt.monotonicMs + ttlMs * RENEW_FRACTION
       }
       const complete = (): void => {
         resolve(this.#hold(held))
@@ -183,6 +198,8 @@ export class LeaseHolder {
 
   #hold(held: HeldLease): Lease {
     const { id, ttlMs, ended } = held
+    held.roundTripMs = this.#clock.now() - held.sentAt.monotonicMs
+    if (this.#held.size === 0) this.#watchForSuspension()
     this.#held.add(held)
     this.#wakeAt(held.renewAt)
     return new Lease(id, ttlMs, ended.signal, () => this.#revoke(held, `lease ${id} was revoked`))
@@ -212,6 +229,7 @@ export class LeaseHolder {
 
   #abandon(held: HeldLease, reason: BalsaError): void {
     this.#held.delete(held)
+    if (this.#held.size === 0) this.#suspensionTimer?.cancel()
     if (this.#isFinished) this.#timer?.cancel()
     held.ended.abort(reason)
   }
@@ -238,7 +256,7 @@ export class LeaseHolder {
     const due: HeldLease[] = []
     let next = Infinity
     for (const held of this.#held) {
-      const safeUntil = held.sentAt + held.ttlMs * SAFE_FRACTION
+      const safeUntil = held.sentAt.monotonicMs + held.ttlMs * SAFE_FRACTION
       if (safeUntil <= now) {
         this.#abandon(held, renewalError(held, lateMs, this.#tokens?.outage))
       } else if (held.renewAt - held.ttlMs * BATCH_FRACTION <= now) {
@@ -255,12 +273,39 @@ export class LeaseHolder {
     this.#wakeAt(next)
   }
 
+  #watchForSuspension(): void {
+    this.#suspensionTimer = this.#clock.after(WAKE_CHECK_MS, () => {
+      this.#watchForSuspension()
+      const now = currentMoment(this.#clock)
+      for (const held of this.#held)
+        if (suspendedMs(held.sentAt, now) > WAKE_CHECK_MS) this.#checkAfterSuspension(held, now)
+    })
+  }
+
+  /** Renews a lease that is due by the wall clock. Gives it up if it has expired by that clock, and nobody responds. */
+  #checkAfterSuspension(held: HeldLease, now: Moment): void {
+    const usedFraction = maxElapsedMs(held.sentAt, now) / held.ttlMs
+    if (held.graceMs !== undefined) {
+      // Counting the checks leaves out any time in which a blocked event loop could not read the response.
+      held.graceMs -= WAKE_CHECK_MS
+      if (held.graceMs < WAKE_CHECK_MS && usedFraction >= SAFE_FRACTION)
+        this.#abandon(held, suspensionError(held))
+    } else if (usedFraction >= RENEW_FRACTION) {
+      held.graceMs = WAKE_GRACE_MS + 2 * held.roundTripMs
+      held.renewAt = now.monotonicMs
+      this.#wakeAt(held.renewAt)
+    }
+  }
+
   #renew(leases: readonly HeldLease[]): void {
-    const sentAt = this.#clock.now()
+    const sentAt = currentMoment(this.#clock)
     let timeoutMs = MAX_TIMER_MS
     for (const held of leases) {
       held.renewAt = Infinity
-      timeoutMs = Math.min(timeoutMs, held.sentAt + held.ttlMs * SAFE_FRACTION - sentAt)
+      timeoutMs = Math.min(
+        timeoutMs,
+        held.sentAt.monotonicMs + held.ttlMs * SAFE_FRACTION - sentAt.monotonicMs,
+      )
     }
     const query = { leases: leases.map(({ id }) => id), renew: true, keys: false }
     this.#upkeep.queryLeases(
@@ -271,14 +316,16 @@ export class LeaseHolder {
     )
   }
 
-  #renewed(leases: readonly HeldLease[], statuses: readonly LeaseStatus[], sentAt: number): void {
+  #renewed(leases: readonly HeldLease[], statuses: readonly LeaseStatus[], sentAt: Moment): void {
     for (const [i, held] of leases.entries()) {
       if (!statuses[i]?.ttlMs)
         this.#abandon(held, new AbortedError(`lease ${held.id} has expired or was revoked`))
-      else {
+      else if (sentAt.monotonicMs >= held.sentAt.monotonicMs) {
         held.sentAt = sentAt
+        held.roundTripMs = this.#clock.now() - sentAt.monotonicMs
+        held.graceMs = undefined
         held.refusal = undefined
-        held.renewAt = sentAt + held.ttlMs * RENEW_FRACTION
+        held.renewAt = sentAt.monotonicMs + held.ttlMs * RENEW_FRACTION
         this.#wakeAt(held.renewAt)
       }
     }
@@ -294,8 +341,17 @@ export class LeaseHolder {
   }
 }
 
-function heldLease(id: bigint, ttlMs: number, sentAt: number): HeldLease {
-  return { id, ttlMs, ended: new AbortController(), sentAt, renewAt: sentAt + ttlMs * RENEW_FRACTION }
+function heldLease(id: bigint, ttlMs: number, sentAt: Moment): HeldLease {
+  const renewAt = sentAt.monotonicMs + ttlMs * RENEW_FRACTION
+  return { id, ttlMs, ended: new AbortController(), sentAt, roundTripMs: 0, renewAt }
+}
+
+function suspensionError({ id }: HeldLease): BalsaError {
+  const cause =
+    'this machine was suspended or its clock was set forward, and no node has confirmed the lease since'
+  return new TimeoutError(`lease ${id} could not be renewed in time: ${cause}`, {
+    diagnosis: 'PROCESS_PAUSED',
+  })
 }
 
 /** The cause of a lease's loss, when no renewal has succeeded in time. */

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BalsaError, OutcomeUnknownError } from '../../src/errors.ts'
 import type { LeaseQuery } from '../../src/wire/leases.ts'
+import { SkewedClock } from '../support/manual-clock.ts'
 import { type FakeNode, Outcome, result, warmCluster } from './support.ts'
 
 const TTL = 9000
@@ -197,5 +198,61 @@ describe('a lock', () => {
     warm.n1.breakStreams()
     await warm.clock.advance(500)
     assert.equal(revokedAt(warm.n1).length, 1)
+  })
+})
+
+describe('a lease whose wall clock jumps', () => {
+  async function holdLease(ttlMs: number) {
+    const clock = new SkewedClock()
+    const warm = await warmCluster(5000, clock)
+    const ended = new Set<bigint>()
+    const renewals = serveLeases(warm.n1, ended)
+    return { ...warm, clock, ended, renewals, lease: await leaseFor(warm, ttlMs) }
+  }
+
+  for (const ttlMs of [TTL, 3_600_000]) {
+    it(`ends within a second if its ${ttlMs} ms have expired`, async () => {
+      const { clock, ended, lease } = await holdLease(ttlMs)
+      ended.add(BigInt(lease.id))
+      clock.skewMs += ttlMs
+      await clock.advance(1000)
+      assert.equal(codeOf(lease.signal), 'ABORTED')
+    })
+
+    it(`ends within three seconds if nobody responds after its ${ttlMs} ms`, async () => {
+      const { clock, cluster, lease } = await holdLease(ttlMs)
+      for (const node of cluster.members) node.silent = true
+      clock.skewMs += ttlMs
+      await clock.advance(3000)
+      assert.equal((lease.signal.reason as BalsaError).diagnosis, 'PROCESS_PAUSED')
+    })
+  }
+
+  it('has only the rest of its TTL after a shorter suspension', async () => {
+    const { clock, cluster, lease } = await holdLease(60_000)
+    for (const node of cluster.members) node.silent = true
+    clock.skewMs += 40_000
+    await clock.advance(13_000)
+    assert.equal(codeOf(lease.signal), undefined)
+    await clock.advance(2000)
+    assert.equal(codeOf(lease.signal), 'TIMEOUT')
+  })
+
+  it('survives steps in both directions, with one renewal for each step forward', async () => {
+    const { clock, lease, renewals } = await holdLease(3_600_000)
+    for (const days of [1, 1, 365, -1000]) {
+      clock.skewMs += days * 86_400_000
+      await clock.advance(5000)
+    }
+    assert.deepEqual([codeOf(lease.signal), renewals.length], [undefined, 3])
+  })
+
+  it('survives a step if the event loop is blocked before the response is read', async () => {
+    const { clock, lease } = await holdLease(60_000)
+    clock.skewMs += 3_600_000
+    clock.pass(500)
+    clock.pass(5000)
+    await clock.advance(5000)
+    assert.equal(codeOf(lease.signal), undefined)
   })
 })

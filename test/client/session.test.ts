@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { ClientSession } from '../../src/client/dispatch/session.ts'
 import { OutcomeUnknownError } from '../../src/errors.ts'
-import { FakeCluster, Outcome, result } from './support.ts'
+import { SkewedClock } from '../support/manual-clock.ts'
+import { error, FakeCluster, Outcome, result, warmCluster } from './support.ts'
 
 describe('ClientSession', () => {
   it('numbers writes from 1', () => {
@@ -128,5 +129,77 @@ describe("a client's session", () => {
       cluster.n1.requests.map(({ body }) => body.type),
       ['read'],
     )
+  })
+})
+
+describe('a session after a pause', () => {
+  const MINUTE_MS = 60_000
+
+  async function start() {
+    const clock = new SkewedClock()
+    const { client, cluster, n1 } = await warmCluster(5000, clock)
+    const put = async () => {
+      const outcome = new Outcome(client.put('a', 'b'))
+      await clock.advance(100)
+      return outcome
+    }
+    /** The first attempt gets no response, and its connection is reset. */
+    const putOverDeadConnection = async (meanwhile?: () => unknown): Promise<void> => {
+      n1.silent = true
+      const outcome = await put()
+      meanwhile?.()
+      n1.silent = false
+      n1.breakStreams()
+      await clock.advance(1000)
+      assert.ok(outcome.value, outcome.error?.message)
+    }
+    return { clock, n1, store: cluster.store, put, putOverDeadConnection }
+  }
+
+  for (const [name, monotonicMs, skewMs] of [
+    ['both clocks', 12 * MINUTE_MS, 0],
+    ['the wall clock', 0, 12 * MINUTE_MS],
+    ['the monotonic clock', 12 * MINUTE_MS, -60 * MINUTE_MS],
+  ] as const)
+    it(`is replaced before the first write if it has expired by ${name}`, async () => {
+      const { clock, store, putOverDeadConnection } = await start()
+      await clock.advance(monotonicMs)
+      clock.skewMs += skewMs
+      store.sessions.clear()
+      await putOverDeadConnection()
+      assert.deepEqual(store.applied, ['102/1'])
+    })
+
+  it('is closed first, even if that takes a retry', async () => {
+    const { clock, store, putOverDeadConnection } = await start()
+    clock.skewMs += 60 * MINUTE_MS
+    await putOverDeadConnection()
+    assert.deepEqual([...store.sessions.keys()], [102])
+  })
+
+  it('stays while a write is unresolved', async () => {
+    const { clock, store, putOverDeadConnection } = await start()
+    await putOverDeadConnection(() => (clock.skewMs += 60 * MINUTE_MS))
+    assert.deepEqual(store.applied, ['101/2'])
+  })
+
+  it('stays as long as writes keep it alive', async () => {
+    const { clock, store, put } = await start()
+    for (let i = 0; i < 3; i++) {
+      await clock.advance(8 * MINUTE_MS)
+      await put()
+    }
+    assert.deepEqual(store.applied, ['101/2', '101/3', '101/4'])
+  })
+
+  it('is not kept alive by a refused write', async () => {
+    const { clock, n1, store, put, putOverDeadConnection } = await start()
+    await clock.advance(6 * MINUTE_MS)
+    n1.handler = () => error('PERMISSION_DENIED', { notExecuted: true })
+    await put()
+    n1.handler = n1.defaultHandler
+    await clock.advance(6 * MINUTE_MS)
+    store.sessions.clear()
+    await putOverDeadConnection()
   })
 })

@@ -84,6 +84,15 @@ export class ManualClock implements Clock {
   }
 }
 
+/** Also has a wall clock. To the code under test, adding to `skewMs` looks like a suspension of its machine. */
+export class SkewedClock extends ManualClock {
+  skewMs = 0
+
+  timeOfDay(): number {
+    return this.now() + this.skewMs
+  }
+}
+
 /** A promise's outcome, readable synchronously. */
 export class Outcome<T> {
   value: T | undefined

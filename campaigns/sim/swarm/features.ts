@@ -25,6 +25,7 @@ export const FEATURES = Object.freeze([
   'tunnel',
   'impaired-minority',
   'bandwidth',
+  'suspended-client',
 ] as const)
 
 export type Feature = (typeof FEATURES)[number]

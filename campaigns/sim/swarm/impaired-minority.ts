@@ -1,10 +1,7 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import { BalsaError } from '../../../src/errors.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { clientAddress } from '../engine/addresses.ts'
-import { runMicrotasks } from '../engine/microtasks.ts'
 import { CLIENT_STALL_TIMEOUT_MS } from '../engine/network.ts'
-import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
 import { callOver } from '../engine/unary.ts'
 import type { SimulatedNode } from '../node.ts'
@@ -12,7 +9,7 @@ import { createClient } from '../workload/library.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import { forEtcd } from '../workload/unary-apis.ts'
 import type { World } from '../world.ts'
-import { AMPLE_MEMORY } from './features.ts'
+import { LatePhase } from './late-phase.ts'
 
 const HOST = 'service'
 const KEY = `${UNTRACKED_PREFIX}setting`
@@ -20,9 +17,6 @@ const LOCK = `${UNTRACKED_PREFIX}turn`
 
 /** The manual's bound for watches, mirrors and waiters, in milliseconds. */
 const PROGRESS_MS = 12_000
-
-/** The time for the steps that have no such bound, in milliseconds. */
-const STEP_MS = 30_000
 
 /** The deadline of a call by etcd's client, in milliseconds. */
 const ETCD_TIMEOUT_MS = 3000
@@ -55,69 +49,52 @@ type Impairment = keyof typeof IMPAIRMENTS
 export class ImpairedMinority {
   readonly #world: World
   readonly #rng: Rng
-  readonly #process: Process
+  readonly #phase: LatePhase
   readonly #victims = new Map<NodeId, Impairment>()
-  #step = { what: '', deadline: 0 }
   #writes = 0
 
   constructor(world: World) {
     this.#world = world
     this.#rng = Rng.of(world.plan.seed, 'impaired minority')
-    this.#process = new Process(HOST, world.events)
+    this.#phase = new LatePhase(world, HOST)
   }
 
   expectProgress(): void {
-    const world = this.#world
-    let isDone = false
-    this.#run().then(
-      () => (isDone = true),
-      (error: unknown) => world.threw(error),
+    this.#phase.run(
+      () => this.#run(),
+      (what) => this.#fail(what),
     )
-    runMicrotasks()
-    world.until(Infinity, () => isDone || world.events.now > this.#step.deadline)
-    if (!isDone) this.#fail(`${this.#step.what} took too long`)
   }
 
   async #run(): Promise<void> {
     const world = this.#world
-    this.#begin('the preparation', STEP_MS)
-    await this.#addMemory()
     const owner = this.#connect()
     await this.#write(owner)
-    const held = await this.#retry(() => owner.lock(LOCK))
+    const held = await this.#phase.retry(() => owner.lock(LOCK))
     const clients = world.ids.map(() => this.#connect())
-    const mirrorOf = (client: BalsaClient) => this.#retry(() => client.mirror({ key: KEY }))
+    const mirrorOf = (client: BalsaClient) => this.#phase.retry(() => client.mirror({ key: KEY }))
     const mirrors = await Promise.all(clients.map(mirrorOf))
-    const turn = this.#retry(() => clients[0]!.lock(LOCK))
-    await this.#process.sleep(this.#rng.between(500, 2000))
+    const turn = this.#phase.retry(() => clients[0]!.lock(LOCK))
+    await this.#phase.process.sleep(this.#rng.between(500, 2000))
 
     this.#impair()
-    this.#begin('a write', PROGRESS_MS)
+    this.#phase.begin('a write', PROGRESS_MS)
     const value = await this.#write(owner)
-    this.#begin('updating the mirrors', PROGRESS_MS)
-    await this.#until(() => mirrors.every((mirror) => mirror.connected && mirror.get(KEY)?.text() === value))
+    this.#phase.begin('updating the mirrors', PROGRESS_MS)
+    await this.#phase.until(() =>
+      mirrors.every((mirror) => mirror.connected && mirror.get(KEY)?.text() === value),
+    )
     if (held.signal.aborted) this.#fail(`a lock was lost: ${String(held.signal.reason)}`)
-    this.#begin('passing a lock on', PROGRESS_MS)
-    await this.#retry(() => held.release())
+    this.#phase.begin('passing a lock on', PROGRESS_MS)
+    await this.#phase.retry(() => held.release())
     await turn
 
     for (const [id, impairment] of this.#victims) {
       // Only its own keepalive protects etcd's client from these.
       if (impairment === 'is paused' || impairment === 'is cut off from its clients') continue
-      this.#begin(`a write by etcd's client, or its refusal, at ${id}`, PROGRESS_MS)
-      while (!(await this.#servesOrMovesEtcdClient(id))) await this.#process.sleep(100)
+      this.#phase.begin(`a write by etcd's client, or its refusal, at ${id}`, PROGRESS_MS)
+      while (!(await this.#servesOrMovesEtcdClient(id))) await this.#phase.process.sleep(100)
     }
-  }
-
-  /** The operator's remedies for low memory would restart healthy nodes, or delete the keys. */
-  async #addMemory(): Promise<void> {
-    const { nodes, swarm } = this.#world
-    for (const node of nodes.filter(({ memoryBytes }) => memoryBytes < AMPLE_MEMORY)) {
-      node.memoryBytes = AMPLE_MEMORY
-      if (node.crash(false)) node.start()
-    }
-    swarm!.operator.mayDeleteKeys = false
-    await this.#until(() => nodes.every(({ replica }) => replica && replica.view().notReady === undefined))
   }
 
   #impair(): void {
@@ -135,7 +112,7 @@ export class ImpairedMinority {
 
   /** etcd's Go client repeats a write at another node only after this one error. */
   #servesOrMovesEtcdClient(id: NodeId): Promise<boolean> {
-    const dial = this.#world.network.dialer(this.#process, CLIENT_STALL_TIMEOUT_MS)
+    const dial = this.#world.network.dialer(this.#phase.process, CLIENT_STALL_TIMEOUT_MS)
     const write = { type: 'put', key: KEY, value: `setting ${++this.#writes}` } as const
     const { path, request } = forEtcd(write)
     return new Promise((resolve) => {
@@ -147,7 +124,7 @@ export class ImpairedMinority {
           resolve(isRepeated)
         },
       })
-      this.#process.clock.after(ETCD_TIMEOUT_MS, () => {
+      this.#phase.process.clock.after(ETCD_TIMEOUT_MS, () => {
         call.abort()
         resolve(false)
       })
@@ -156,35 +133,15 @@ export class ImpairedMinority {
 
   #connect(): BalsaClient {
     const { ids, network } = this.#world
-    return createClient(this.#process, { network, plan: { timeoutMs: 5000 } }, ids, this.#rng)
+    return createClient(this.#phase.process, { network, plan: { timeoutMs: 5000 } }, ids, this.#rng)
   }
 
   #write(client: BalsaClient): Promise<string> {
-    return this.#retry(async () => {
+    return this.#phase.retry(async () => {
       const value = `setting ${++this.#writes}`
       await client.put(KEY, value)
       return value
     })
-  }
-
-  /** Many runs allow so few sessions, or such short ones, that a call can fail even in a healthy cluster. */
-  async #retry<Result>(call: () => Promise<Result>): Promise<Result> {
-    for (; ; await this.#process.sleep(100)) {
-      try {
-        return await call()
-      } catch (error) {
-        if (!(error instanceof BalsaError)) throw error
-        this.#world.trace.note(HOST, () => error.message)
-      }
-    }
-  }
-
-  async #until(isDone: () => boolean): Promise<void> {
-    while (!isDone()) await this.#process.sleep(100)
-  }
-
-  #begin(what: string, limitMs: number): void {
-    this.#step = { what, deadline: this.#world.events.now + limitMs }
   }
 
   #fail(what: string): void {
