@@ -107,6 +107,20 @@ function withClusterProblem(error: unknown, { message, diagnosis }: UnavailableE
   return new OutcomeUnknownError(`${message}. The write may or may not have been applied`, { cause: error })
 }
 
+/**
+ * Fetches the status for a command that needs only the leader's. A silent node gets the usual two seconds, and the
+ * rest of a longer `--timeout` only if no leader has responded.
+ */
+export async function statusWithLeader({ client, options }: Call): Promise<ClusterStatus> {
+  const deadline = performance.now() + options.timeoutMs
+  const status = await client.status()
+  const timeoutMs = Math.floor(deadline - performance.now())
+  const hasMoreTime = options.isTimeoutGiven && timeoutMs > options.timeoutMs / 2
+  return hasMoreTime && !status.nodes.some(({ role }) => role === 'leader')
+    ? client.status({ timeoutMs })
+    : status
+}
+
 /** Prints the result as one line of JSON with `--json`, otherwise prints the message. */
 export async function printResult(call: Call, result: unknown, message: string): Promise<void> {
   const text = call.options.json ? JSON.stringify(result) : message

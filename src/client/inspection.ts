@@ -1,35 +1,28 @@
-import { setTimeout as sleep } from 'node:timers/promises'
-import { machineTime } from '../clock.ts'
-import { InvalidArgumentError, UnavailableError } from '../errors.ts'
+import { UnavailableError } from '../errors.ts'
 import type { LimitsResponse } from '../wire/limits.ts'
 import { type HeldLock, type HeldLocks, readHeldLocks } from '../wire/lock-holders.ts'
 import { type LocksRequest, MAX_LISTED } from '../wire/locks.ts'
 import { NO_BYTES } from '../wire/protobuf.ts'
 import { limitsMethod, locksMethod, type UnaryMethod, usageMethod } from '../wire/services.ts'
 import type { UsageReport, UsageRequest } from '../wire/usage.ts'
-import { clientHeaders, dialTls, withoutScheme } from './credentials.ts'
-import type { OperatorOptions } from './operator-call.ts'
-import { unaryCall } from './unary-call.ts'
+import { callEndpoints, type OperatorOptions } from './operator-call.ts'
 
 export { type HeldLock, withTidyValue } from '../wire/lock-holders.ts'
 export { type QuotaUsage, usageRatio } from '../wire/limits.ts'
 export { type Contender, MAX_LISTED } from '../wire/locks.ts'
 export { MAX_USAGE_ROWS, type Usage, type UsageReport } from '../wire/usage.ts'
 
-/** The pause before trying all endpoints again, in milliseconds. */
-const RETRY_DELAY_MS = 100
-
 /** Reads the reports behind `balsa du` and `balsa lock ls`. The timeout applies to each request. */
 export class InspectionClient {
   readonly #options: OperatorOptions
   readonly #signal: AbortSignal
   /** The endpoint that responded last comes first. */
-  readonly #endpoints: string[]
+  #endpoints: readonly string[]
 
   constructor(options: OperatorOptions, signal: AbortSignal) {
     this.#options = options
     this.#signal = signal
-    this.#endpoints = options.endpoints.map(withoutScheme)
+    this.#endpoints = options.endpoints
   }
 
   /** @param onProgress receives each unfinished report */
@@ -58,32 +51,18 @@ export class InspectionClient {
     }
   }
 
-  /** Tries the endpoints in turn until the timeout, so that a report survives the loss of a node or of the leader. */
+  /** Keeps trying until the timeout, so that a report survives the loss of a node or of the leader. */
   async #call<Request, Response>(
     method: UnaryMethod<Request, Response>,
     request: Request,
   ): Promise<Response> {
-    const { timeoutMs, tls, login, name } = this.#options
-    const dial = { tls: tls && dialTls(tls), headers: clientHeaders(login, name), signal: this.#signal }
-    const endpoints = this.#endpoints
-    const deadline = machineTime() + timeoutMs
-    for (;;) {
-      let unavailable: UnavailableError | undefined
-      let rejected: InvalidArgumentError | undefined
-      for (let tries = endpoints.length; tries > 0; tries--) {
-        try {
-          return await unaryCall(endpoints[0]!, method, request, timeoutMs, dial)
-        } catch (error) {
-          if (error instanceof UnavailableError) unavailable = error
-          // A node of an older release does not know the method, but another one may.
-          else if (error instanceof InvalidArgumentError) rejected = error
-          else throw error
-        }
-        endpoints.push(endpoints.shift()!)
-      }
-      const failure = unavailable ?? rejected
-      if (failure !== undefined && (unavailable === undefined || machineTime() >= deadline)) throw failure
-      await sleep(RETRY_DELAY_MS)
-    }
+    const options = { ...this.#options, endpoints: this.#endpoints }
+    const { endpoint, response } = await callEndpoints(method, request, options, {
+      isWrite: false,
+      retries: (error) => error instanceof UnavailableError,
+      signal: this.#signal,
+    })
+    this.#endpoints = [endpoint, ...this.#options.endpoints]
+    return response
   }
 }

@@ -1,21 +1,21 @@
 import type { LogLevelRequest, LogLevelResponse } from '../wire/log-level.ts'
 import { logLevelMethod } from '../wire/services.ts'
-import { clientHeaders, dialTls, type ImmediateLogin, type TlsOptions, withoutScheme } from './credentials.ts'
-import { unaryCall } from './unary-call.ts'
+import { callEndpoints, type OperatorOptions } from './operator-call.ts'
 
-interface LogLevelOptions {
-  readonly timeoutMs: number
-  readonly tls?: TlsOptions | undefined
-  readonly login?: ImmediateLogin | undefined
-  readonly name?: string | undefined
-}
-
-/** Gets one node's log level, or sets it if the request has one. Rejects like `unaryCall`. */
+/**
+ * Gets one node's log level, or sets it if the request has one, at whichever endpoint leads to that node. Rejects like
+ * `unaryCall`.
+ */
 export function callLogLevel(
-  endpoint: string,
   request: LogLevelRequest,
-  { timeoutMs, tls, login, name }: LogLevelOptions,
-): Promise<LogLevelResponse> {
-  const dial = { tls: tls && dialTls(tls), headers: clientHeaders(login, name) }
-  return unaryCall(withoutScheme(endpoint), logLevelMethod, request, timeoutMs, dial)
+  options: OperatorOptions,
+): Promise<{ readonly endpoint: string; readonly response: LogLevelResponse }> {
+  return callEndpoints(logLevelMethod, request, options, {
+    isWrite: request.level !== '',
+    prefers: () => true,
+    verify: (endpoint, hello) =>
+      hello instanceof Error || request.node === '' || hello.nodeId === request.node
+        ? undefined
+        : `${endpoint}: wrong node: this is ${hello.nodeId}`,
+  })
 }

@@ -1,14 +1,6 @@
-import { InvalidArgumentError, UnavailableError } from '../errors.ts'
-import {
-  MEMBER_ACTIONS,
-  type MemberAction,
-  type MembersRequest,
-  type MembersResponse,
-  type MemberStatus,
-} from '../wire/members.ts'
+import { InvalidArgumentError } from '../errors.ts'
+import { MEMBER_ACTIONS, type MemberAction, type MembersRequest, type MemberStatus } from '../wire/members.ts'
 import { type CallOptions, checkArray, checkOptions } from './arguments.ts'
-import { UnreachedError } from './unary-call.ts'
-import type { Connector } from './runtime.ts'
 
 /** A cluster member, as seen by the leader. */
 export type Member = MemberStatus
@@ -34,28 +26,6 @@ export interface MemberChange {
 export interface ChangeOptions extends CallOptions {
   /** Skip the safety checks. */
   readonly force?: boolean | undefined
-}
-
-/**
- * Lists or changes the members through the first reachable node. Rejects with UnavailableError if none is reachable
- * or the leader temporarily refuses, and with InvalidArgumentError if a change is invalid.
- */
-export async function requestMembers(
-  connector: Pick<Connector, 'askMembers'>,
-  endpoints: readonly string[],
-  request: MembersRequest,
-  timeoutMs: number,
-): Promise<MembersResponse> {
-  let lastError: unknown = new UnavailableError('no endpoints specified')
-  for (const endpoint of endpoints) {
-    try {
-      return await connector.askMembers(endpoint, request, timeoutMs)
-    } catch (error) {
-      lastError = error
-      if (!(error instanceof UnreachedError)) break
-    }
-  }
-  throw lastError
 }
 
 const CHANGE_FIELDS = new Set<string>([

@@ -1,4 +1,4 @@
-import { setTimeout as sleep } from 'node:timers/promises'
+import { systemClock } from '../clock.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../wire/archive.ts'
 import type { FollowRequest, FollowResponse } from '../wire/follow.ts'
 import { toAccessChange } from '../wire/access-control.ts'
@@ -11,16 +11,15 @@ import {
   type UnaryMethod,
   explainTokenMethod,
 } from '../wire/services.ts'
-import { isRateLimited, PermissionDeniedError, UnavailableError } from '../errors.ts'
+import { type BalsaError, isRateLimited, UnavailableError } from '../errors.ts'
+import { callCluster, callRuntime, type ClusterCall } from './cluster-call.ts'
 import { clientHeaders, dialTls, type ImmediateLogin, type TlsOptions, withoutScheme } from './credentials.ts'
-import { UnknownMethodError } from './refusals.ts'
+import { grpcConnector } from './runtime.ts'
 import { unaryCall, UnreachedError } from './unary-call.ts'
 import type { TokenReport } from '../wire/issuers.ts'
 
 export type { ArchiveStatus, TokenReport }
 export { DEFAULT_SUBJECT, type Quota, type QuotaUsage, type RateLimit, usageRatio } from '../wire/limits.ts'
-
-const RETRY_MS = 100
 
 /** The cluster to call, and how to connect to it. */
 export interface OperatorOptions {
@@ -29,71 +28,76 @@ export interface OperatorOptions {
   readonly tls?: TlsOptions | undefined
   readonly login?: ImmediateLogin | undefined
   readonly name?: string | undefined
+  /** Ends the wait for an election, but no request that is in progress. */
+  readonly signal?: AbortSignal | undefined
 }
+
+/** By default, a call is a write, and tries each endpoint once. */
+type CallRules = Partial<Omit<ClusterCall<unknown>, 'endpoints' | 'send' | 'timeoutMs'>>
 
 /** Starts, reconfigures or stops the archive. Rejects like `unaryCall`. */
 export function setArchive(request: SetArchiveRequest, options: OperatorOptions): Promise<ArchiveStatus> {
-  return callAsOperator(setArchiveMethod, request, options)
+  return callAsOperator(setArchiveMethod, request, options, awaitingElection(options))
 }
 
 /** Makes a cluster a standby of another one, or promotes it. Rejects like `unaryCall`. */
 export function callFollow(request: FollowRequest, options: OperatorOptions): Promise<FollowResponse> {
-  return callAsOperator(followMethod, request, options)
+  return callAsOperator(followMethod, request, options, awaitingElection(options))
 }
 
 /** Sets or removes a quota or a rate limit. Rejects like `unaryCall`. */
 export async function setLimit(change: LimitChange, options: OperatorOptions): Promise<void> {
-  await retryWhileRefused(options, () => callAsOperator(setLimitMethod, toAccessChange(change), options))
+  await callAsOperator(setLimitMethod, toAccessChange(change), options, { retries: isTemporary })
 }
 
 /** Lists the quotas, with their usage, and the rate limits that the caller may see. Rejects like `unaryCall`. */
 export function listLimits(options: OperatorOptions): Promise<LimitsResponse> {
-  return retryWhileRefused(options, () => callAsOperator(limitsMethod, {}, options, false))
+  return callAsOperator(limitsMethod, {}, options, { isWrite: false, retries: isTemporary })
 }
 
 /** Returns the roles that the leader gives a token, or why it refuses it. Rejects like `unaryCall`. */
 export function explainToken(token: string, options: OperatorOptions): Promise<TokenReport> {
-  return retryWhileRefused(options, () => callAsOperator(explainTokenMethod, { token }, options, false))
+  return callAsOperator(explainTokenMethod, { token }, options, { isWrite: false, retries: isTemporary })
 }
 
-/** Repeats a call that a node has refused for lack of a leader or because of a rate limit, until the timeout. */
-async function retryWhileRefused<Response>(
-  { timeoutMs }: OperatorOptions,
-  call: () => Promise<Response>,
-): Promise<Response> {
-  for (const deadline = performance.now() + timeoutMs; ; await sleep(RETRY_MS)) {
-    try {
-      return await call()
-    } catch (error) {
-      const isRefused =
-        isRateLimited(error) ||
-        (error instanceof UnavailableError && !error.outcomeUnknown && error.reason === undefined)
-      const isFinal = error instanceof UnreachedError || error instanceof UnknownMethodError
-      if (!isRefused || isFinal || performance.now() + RETRY_MS > deadline) throw error
-    }
-  }
+/** True if a node has refused a call for lack of a leader, or because of a rate limit. */
+function isTemporary(error: BalsaError): boolean {
+  if (error instanceof UnreachedError) return false
+  return isRateLimited(error) || (error instanceof UnavailableError && error.reason === undefined)
 }
 
-/**
- * Calls an operator method. Tries every endpoint, because the local node may be the only one that allows it. Rejects
- * like `unaryCall`.
- */
+/** For a call that the leader itself may fail as unavailable, because a source or a bucket is. That is final. */
+function awaitingElection({ signal }: OperatorOptions): CallRules {
+  return { retries: (error, wasCurrent) => !wasCurrent && isTemporary(error) && signal?.aborted !== true }
+}
+
+/** Calls a unary method through `callCluster`, over the real network. Rejects like `unaryCall`. */
 export async function callAsOperator<Request, Response>(
   method: UnaryMethod<Request, Response>,
   request: Request,
-  { endpoints, timeoutMs, tls, login, name }: OperatorOptions,
-  isWrite = true,
+  options: OperatorOptions,
+  rules: CallRules = {},
 ): Promise<Response> {
+  return (await callEndpoints(method, request, options, rules)).response
+}
+
+/** Like `callAsOperator`, but also returns the endpoint that has responded. */
+export async function callEndpoints<Request, Response>(
+  method: UnaryMethod<Request, Response>,
+  request: Request,
+  { endpoints, timeoutMs, tls, login, name }: OperatorOptions,
+  { isWrite = true, ...rules }: CallRules,
+): Promise<{ readonly endpoint: string; readonly response: Response }> {
   const dial = { tls: tls && dialTls(tls), headers: clientHeaders(login, name), isWrite }
-  let failure: unknown
-  for (const endpoint of endpoints) {
-    try {
-      return await unaryCall(withoutScheme(endpoint), method, request, timeoutMs, dial)
-    } catch (error) {
-      if (error instanceof PermissionDeniedError) failure = error
-      else if (error instanceof UnreachedError || error instanceof UnknownMethodError) failure ??= error
-      else throw error
-    }
-  }
-  throw failure
+  const anonymous = grpcConnector(dial.tls, clientHeaders(undefined, name))
+  return await callCluster(callRuntime(anonymous, systemClock({ keepAlive: true })), {
+    ...rules,
+    endpoints: endpoints.map(withoutScheme),
+    timeoutMs,
+    isWrite,
+    send: async (endpoint, remainingMs, signal) => ({
+      endpoint,
+      response: await unaryCall(endpoint, method, request, remainingMs, { ...dial, signal }),
+    }),
+  })
 }

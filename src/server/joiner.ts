@@ -1,9 +1,9 @@
 import type { Logger } from 'pino'
 import type { KnownMembers } from '../wire/hello.ts'
-import { type Member, requestMembers } from '../client/members.ts'
+import { callCluster, type CallRuntime, type Hello } from '../client/cluster-call.ts'
+import type { Member } from '../client/members.ts'
 import type { Connector } from '../client/runtime.ts'
-import { UnreachedError } from '../client/unary-call.ts'
-import { type Clock, sleep } from '../clock.ts'
+import { sleep } from '../clock.ts'
 import { localAddressOf, withPort } from '../config/address.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
 import {
@@ -53,14 +53,9 @@ const STALE_LEADER =
   'the leader at --join lacks membership changes that this node knows of. Unless it is about to step down, ' +
   'its nodes run on older copies of their data directories: stop them, and see `balsa help recover`'
 
-const LIST = Object.freeze({ changes: [], force: false })
-
-export interface JoinerDeps {
+export interface JoinerDeps extends CallRuntime {
   /** Sends requests as a user with the root role, if access control is on. */
   readonly connector: Pick<Connector, 'askMembers' | 'status'>
-  /** Requests a node's hello without credentials. */
-  readonly identify: (endpoint: string, timeoutMs: number) => Promise<ClusterRef | Error>
-  readonly clock: Clock
   readonly logger: Pick<Logger, 'info' | 'warn'>
 }
 
@@ -282,20 +277,9 @@ export class Joiner {
     return members.find(({ id }) => id === this.#config.id)
   }
 
-  /** Asks all endpoints concurrently, since some may be silent. Resolves to the first response, or to an error. */
-  async #lookUp(): Promise<MembersResponse | Error> {
+  #lookUp(): Promise<MembersResponse | Error> {
     const timeoutMs = Math.max(2000, LOOKUP_TIMEOUTS * this.#config.electionMs)
-    const requests = this.#endpoints.map(async (endpoint) => {
-      return { endpoint, response: await this.#askMembers(endpoint, LIST, timeoutMs) }
-    })
-    try {
-      const { endpoint, response } = await Promise.any(requests)
-      this.#endpoints = [endpoint, ...this.#endpoints]
-      return this.#learn(response)
-    } catch (error) {
-      const errors = (error as AggregateError).errors as Error[]
-      return errors.find((each) => !(each instanceof UnavailableError)) ?? errors[0]!
-    }
+    return this.#askMembers([], timeoutMs).catch((error: Error) => error)
   }
 
   /** Describes why a cluster may exist although it has no leader. Undefined if every node is empty or silent. */
@@ -313,26 +297,36 @@ export class Joiner {
 
   async #request(changes: readonly MemberChangeRequest[]): Promise<MembersResponse> {
     const timeoutMs = Math.max(5000, CHANGE_TIMEOUTS * this.#config.electionMs)
-    const request = { changes, force: false }
     try {
-      return this.#learn(
-        await requestMembers({ askMembers: this.#askMembers }, this.#endpoints, request, timeoutMs),
-      )
+      return await this.#askMembers(changes, timeoutMs)
     } catch (error) {
       throw withRemedy(error as Error, this.#config.id)
     }
   }
 
+  async #askMembers(changes: readonly MemberChangeRequest[], timeoutMs: number): Promise<MembersResponse> {
+    const { connector } = this.#deps
+    const result = await callCluster(this.#deps, {
+      endpoints: this.#endpoints,
+      timeoutMs,
+      isWrite: changes.length > 0,
+      verify: (endpoint, hello) => this.#verify(endpoint, hello),
+      send: async (endpoint, remainingMs, signal) => ({
+        endpoint,
+        response: await connector.askMembers(endpoint, { changes, force: false }, remainingMs, signal),
+      }),
+    })
+    this.#endpoints = [result.endpoint, ...this.#endpoints]
+    return this.#learn(result.response)
+  }
+
   /** On this machine, an address that a member advertises may lead to another cluster. */
-  readonly #askMembers: Connector['askMembers'] = async (endpoint, request, timeoutMs) => {
+  #verify(endpoint: string, hello: Hello | Error): string | undefined {
     const expected = this.#learned.get(endpoint)
-    if (expected !== undefined) {
-      const found = await this.#deps.identify(endpoint, timeoutMs)
-      if (found instanceof Error) throw new UnreachedError(found.message, { cause: found })
-      if (!isSameCluster(found, expected))
-        throw new UnreachedError(`${endpoint} is not known to belong to the cluster that advertises it`)
-    }
-    return this.#deps.connector.askMembers(endpoint, request, timeoutMs)
+    if (expected === undefined) return undefined
+    if (hello instanceof Error) return hello.message
+    if (isSameCluster(hello, expected)) return undefined
+    return `${endpoint} is not known to belong to the cluster that advertises it`
   }
 
   #learn(response: MembersResponse): MembersResponse {

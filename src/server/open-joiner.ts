@@ -1,11 +1,11 @@
 import type { Logger } from 'pino'
 import { type ImmediateLogin, loginHeaders } from '../client/credentials.ts'
-import { helloOf } from '../client/dispatch/node-stream.ts'
+import { callRuntime } from '../client/cluster-call.ts'
 import { grpcConnector } from '../client/runtime.ts'
 import { systemClock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { loadJoinCredentials } from './certificates.ts'
-import { Joiner, type JoinerDeps } from './joiner.ts'
+import { Joiner } from './joiner.ts'
 
 /**
  * Creates the joiner of a node with `--join`, with a real clock and network.
@@ -22,8 +22,7 @@ export async function openJoiner(
   const connector = grpcConnector(credentials, headers)
   const anonymous = grpcConnector(credentials)
   const clock = systemClock({ keepAlive: true })
-  const identify: JoinerDeps['identify'] = (...args) => helloOf(anonymous, clock, ...args)
-  const joiner = new Joiner(config, { connector, identify, clock, logger })
+  const joiner = new Joiner(config, { ...callRuntime(anonymous, clock), connector, logger })
   return {
     joiner,
     close() {

@@ -95,7 +95,7 @@ describe('a client whose token is withdrawn', () => {
 
   const calls = {
     'an operator call': () => listLimits(options),
-    'a call to one node': () => callLogLevel(node.clientAddress, { level: '', node: '' }, options),
+    'a call to one node': () => callLogLevel({ level: '', node: '' }, options),
     'a backup': async () => {
       let bytes = 0
       for await (const chunk of (await openBackup(options.endpoints, options)).chunks) bytes += chunk.length

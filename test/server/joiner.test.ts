@@ -48,7 +48,12 @@ class Fixture {
       },
       status: () => Promise.reject(new UnavailableError('down')),
     }
-    const identify = async () => ({ clusterId: FOUNDER.clusterId, identity: this.identity })
+    const identify = async () => ({
+      clusterId: FOUNDER.clusterId,
+      identity: this.identity,
+      nodeId: 'n2',
+      leader: { id: 'n2', clientAddress: 'n2:7001', term: 1 },
+    })
     this.joiner = new Joiner(config, {
       connector,
       identify,

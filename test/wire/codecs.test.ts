@@ -306,6 +306,7 @@ describe('frames between clients and nodes', () => {
       ...{ members: fc.array(text, { maxLength: 5 }), ancestors: fc.array(bytes, { maxLength: 5 }) },
       identity: fc.option(bytes, { nil: undefined }),
       ancestorIdentities: fc.array(bytes, { maxLength: 5 }),
+      isStale: fc.constantFrom(true, undefined),
     }),
     encode: encodeServerHello,
     decode: (frame) => present(decodeServerFrame(frame).hello),

@@ -39,6 +39,42 @@ export const IMPAIRMENTS: readonly Mutant[] = [
     caughtBy: swarm('impaired-minority'),
   },
   {
+    name: 'call-waits-for-silent-node',
+    mistake: 'A command gives its whole timeout to a silent first endpoint',
+    edits: [
+      {
+        file: 'src/client/cluster-call.ts',
+        find: 'if (now < headStartEnd) return headStartEnd',
+        replace: 'if (headStartEnd > -Infinity) return Infinity',
+      },
+    ],
+    caughtBy: swarm('impaired-minority'),
+  },
+  {
+    name: 'call-resends-unknown-write',
+    mistake: 'A command sends a write again although it may have been applied',
+    edits: [
+      {
+        file: 'src/client/cluster-call.ts',
+        find: '|| error.outcomeUnknown ||',
+        replace: '||',
+      },
+    ],
+    caughtBy: tests('client/cluster-call'),
+  },
+  {
+    name: 'call-uses-stale-node',
+    mistake: 'A command takes any node that knows a leader for current',
+    edits: [
+      {
+        file: 'src/client/cluster-call.ts',
+        find: ' && isStale !== true',
+        replace: '',
+      },
+    ],
+    caughtBy: tests('client/cluster-call'),
+  },
+  {
     name: 'impaired-all-alike',
     mistake: 'Followers send their clients away although the leader is just as slow',
     edits: [

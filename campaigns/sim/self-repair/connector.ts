@@ -1,10 +1,11 @@
-import { helloOf } from '../../../src/client/dispatch/node-stream.ts'
+import { callRuntime } from '../../../src/client/cluster-call.ts'
 import type { Connector } from '../../../src/client/runtime.ts'
 import { UnreachedError } from '../../../src/client/unary-call.ts'
 import { UnavailableError } from '../../../src/errors.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import type { JoinerDeps } from '../../../src/server/joiner.ts'
 import type { StatusResponse } from '../../../src/wire/cluster.ts'
+import { errorIn } from '../../../src/wire/error-detail.ts'
 import { exchangeMethod, membersMethod } from '../../../src/wire/services.ts'
 import { clientAddress } from '../engine/addresses.ts'
 import { CLIENT_STALL_TIMEOUT_MS, type Network } from '../engine/network.ts'
@@ -27,9 +28,10 @@ export function joinerConnector(world: ConnectorHost, process: Process): JoinerD
   return {
     askMembers: (endpoint, request, timeoutMs) =>
       new Promise((resolve, reject) => {
+        const isWrite = request.changes.length > 0
         const timer = process.clock.after(timeoutMs, () => {
           call.abort()
-          reject(new UnavailableError(`${endpoint}: no response`))
+          reject(new UnavailableError(`${endpoint}: no response`, { outcomeUnknown: isWrite }))
         })
         const call = callOver(
           dial,
@@ -42,10 +44,13 @@ export function joinerConnector(world: ConnectorHost, process: Process): JoinerD
               timer.cancel()
               resolve(membersMethod.responseDeserialize(Buffer.from(response)))
             },
-            failed({ details }, trailers) {
+            failed({ details, unprocessed }, trailers) {
               timer.cancel()
               world.trace.note(process.name, () => `asked ${endpoint} for members: ${details}`)
-              reject(new (trailers === undefined ? UnreachedError : UnavailableError)(details))
+              const outcomeUnknown = isWrite && errorIn(trailers)?.notExecuted !== true
+              reject(
+                unprocessed ? new UnreachedError(details) : new UnavailableError(details, { outcomeUnknown }),
+              )
             },
           },
         )
@@ -64,5 +69,5 @@ export function joinerConnector(world: ConnectorHost, process: Process): JoinerD
 export function joinerIdentifier({ network }: ConnectorHost, process: Process): JoinerDeps['identify'] {
   const dial = network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
   const connect: Connector['connect'] = (endpoint, listener) => dial(endpoint, exchangeMethod.path, listener)
-  return (...args) => helloOf({ connect }, process.clock, ...args)
+  return callRuntime({ connect }, process.clock).identify
 }

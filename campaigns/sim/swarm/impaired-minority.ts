@@ -1,10 +1,12 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
+import { callCluster } from '../../../src/client/cluster-call.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { clientAddress } from '../engine/addresses.ts'
 import { CLIENT_STALL_TIMEOUT_MS } from '../engine/network.ts'
 import { Rng } from '../engine/rng.ts'
 import { callOver } from '../engine/unary.ts'
 import type { SimulatedNode } from '../node.ts'
+import { joinerConnector, joinerIdentifier } from '../self-repair/connector.ts'
 import { createClient } from '../workload/library.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import { forEtcd } from '../workload/unary-apis.ts'
@@ -88,6 +90,8 @@ export class ImpairedMinority {
     this.#phase.begin('passing a lock on', PROGRESS_MS)
     await this.#phase.retry(() => held.release())
     await turn
+    this.#phase.begin("an operator's call", PROGRESS_MS)
+    for (const isWrite of [false, true]) await this.#phase.retry(() => this.#callAsOperator(isWrite))
 
     for (const [id, impairment] of this.#victims) {
       // Only its own keepalive protects etcd's client from these.
@@ -108,6 +112,20 @@ export class ImpairedMinority {
       world.countRequest(`for good, a node ${impairment}`)
       IMPAIRMENTS[impairment](world, world.node(id))
     }
+  }
+
+  /** Lists the members, with the impaired nodes as the first endpoints. */
+  #callAsOperator(isWrite: boolean): Promise<unknown> {
+    const [world, process] = [this.#world, this.#phase.process]
+    const connector = joinerConnector(world, process)
+    const runtime = { clock: process.clock, identify: joinerIdentifier(world, process) }
+    return callCluster(runtime, {
+      endpoints: [...this.#victims.keys(), ...world.ids].map((id) => clientAddress(id)),
+      timeoutMs: 5000,
+      isWrite,
+      send: (endpoint, remainingMs) =>
+        connector.askMembers(endpoint, { changes: [], force: false }, remainingMs),
+    })
   }
 
   /** etcd's Go client repeats a write at another node only after this one error. */

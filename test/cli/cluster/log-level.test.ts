@@ -59,7 +59,7 @@ describe('balsa log-level', () => {
     assert.match(await balsa(node, 'log-level loud'), /^2 .*debug/s)
     assert.match(await balsa(node, 'log-level info --node n9'), /^2 .*unknown node n9: expected one of n1/)
     const ask = (level: string, id: string) =>
-      callLogLevel(node.clientAddress, { level, node: id }, { timeoutMs: 30_000 })
+      callLogLevel({ level, node: id }, { endpoints: [node.clientAddress], timeoutMs: 30_000 })
     await assert.rejects(ask('loud', ''), { code: 'INVALID_ARGUMENT' })
     await assert.rejects(ask('info', 'n9'), /wrong node: this is n1/)
     for (const line of ['user add root long-password', 'user add web long-password', 'auth enable'])

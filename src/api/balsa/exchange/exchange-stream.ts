@@ -59,7 +59,8 @@ export class ExchangeStream implements IncomingListener {
     if (protocol === undefined) return
     const { id: nodeId, replica } = this.#host
     const [leader, members] = [replica.leaderHint(), replica.memberChanges.clientAddresses()]
-    this.#responder.send(encodeServerHello({ protocol, ...replica.cluster, nodeId, leader, members }))
+    const { cluster, isStale } = replica
+    this.#responder.send(encodeServerHello({ protocol, ...cluster, nodeId, leader, members, isStale }))
   }
 
   arriving(): void {

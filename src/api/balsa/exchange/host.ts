@@ -8,7 +8,10 @@ import type { Scheduler } from '../../../scheduler.ts'
 /** The parts of a node that its Exchange streams use. */
 export interface ExchangeHost {
   readonly id: NodeId
-  readonly replica: Pick<Replica, 'applied' | 'cluster' | 'leaderHint' | 'memberChanges' | 'status' | 'store'>
+  readonly replica: Pick<
+    Replica,
+    'applied' | 'cluster' | 'isStale' | 'leaderHint' | 'memberChanges' | 'status' | 'store'
+  >
   readonly router: Pick<Router, 'observer' | 'submit'>
   readonly admission: Admission
   readonly channels: Pick<PeerChannels, 'to'>

@@ -24,7 +24,7 @@ import { interruptible } from '../../signals.ts'
 import { formatTime, timeOption, warnOfEqualTimes } from '../../input/times.ts'
 import { warn } from '../../mistakes.ts'
 import { display, jsonKey } from '../../input/values.ts'
-import { type Call, withClient } from '../../with-client.ts'
+import { type Call, statusWithLeader, withClient } from '../../with-client.ts'
 
 interface ReadContext {
   readonly timeline: Timeline
@@ -124,12 +124,13 @@ async function withArchive(
  * Gets the archive's location from the cluster. Waits for the archive to catch up, because the change that the user
  * wants to undo may be only a second old.
  */
-async function locateArchive({ client, options, invocation }: Call): Promise<string> {
+async function locateArchive(call: Call): Promise<string> {
+  const { options, invocation } = call
   const { stderr } = invocation.context
   const timeoutMs = options.isTimeoutGiven ? options.timeoutMs : undefined
   const deadline = performance.now() + (timeoutMs ?? CATCH_UP_MS)
   for (let targetRevision: number | undefined; ; await sleep(POLL_MS)) {
-    const nodes = (await client.status({ timeoutMs })).nodes.filter(({ reachable }) => reachable)
+    const nodes = (await statusWithLeader(call)).nodes.filter(({ reachable }) => reachable)
     const leader = nodes.find(({ role }) => role === 'leader')
     const node = leader ?? nodes[0]
     if (node === undefined) throw new UnavailableError('no node is reachable')

@@ -15,7 +15,7 @@ import {
   readRecipients,
 } from '../../backup/key-files.ts'
 import { durationOption } from '../../input/option-values.ts'
-import { type Call, printResult, withClient } from '../../with-client.ts'
+import { type Call, printResult, statusWithLeader, withClient } from '../../with-client.ts'
 import { addArchiveReadCommands } from './archive-read.ts'
 import { checkName } from '../../mistakes.ts'
 import { levelHeldError } from '../../../client/refusals.ts'
@@ -102,8 +102,7 @@ function addStatus(group: Command, invocation: Invocation): void {
     .description('show the archive status and lag; exits with 3 if it is off, late or failing')
   command.action(async () => {
     await withClient(command, invocation, async (call) => {
-      const { isTimeoutGiven, timeoutMs } = call.options
-      const status = await call.client.status(isTimeoutGiven ? { timeoutMs } : {})
+      const status = await statusWithLeader(call)
       const archive = archiveOf(status)
       if (archive === undefined && !status.leader) throw new UnavailableError(summaryOf(status))
       const text = archive
@@ -116,8 +115,8 @@ function addStatus(group: Command, invocation: Invocation): void {
 }
 
 /** An older node would drop the recipients from the request, and the archive would be written in plaintext. */
-async function requireEncryptionLevel({ client, options }: Call): Promise<void> {
-  const status = await client.status(options.isTimeoutGiven ? { timeoutMs: options.timeoutMs } : {})
+async function requireEncryptionLevel(call: Call): Promise<void> {
+  const status = await statusWithLeader(call)
   // The level never decreases, so any node's report is proof.
   const level = Math.max(0, ...status.nodes.map(({ featureLevel }) => featureLevel ?? 0))
   if (level >= ENCRYPTION_LEVEL) return

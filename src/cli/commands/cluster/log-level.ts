@@ -46,28 +46,23 @@ async function queryNode(
 ): Promise<NodeLevel> {
   const { id, clientAddress: endpoint } = node
   if (!node.reachable) return { id, endpoint, error: node.health }
-  let failure: string | undefined
   // A node's advertised address may be unreachable from here, as with published container ports.
-  for (const address of await verifiedAddresses([endpoint, ...options.endpoints], status, options)) {
-    try {
-      return {
-        id,
-        endpoint: address,
-        ...(await callLogLevel(address, { level: level ?? '', node: id }, options)),
-      }
-    } catch (error) {
-      // Every node would reject these credentials, so fail the whole command.
-      if (
-        !(error instanceof BalsaError) ||
-        error.code === 'UNAUTHENTICATED' ||
-        error.code === 'PERMISSION_DENIED'
-      )
-        throw error
-      const advice = error.code === 'INVALID_ARGUMENT' ? 'the node may be too old for this command: ' : ''
-      failure ??= advice + error.message
-    }
+  const endpoints = await verifiedAddresses([endpoint, ...options.endpoints], status, options)
+  if (endpoints.length === 0) return { id, endpoint, error: 'no address leads to this node' }
+  try {
+    const result = await callLogLevel({ level: level ?? '', node: id }, { ...options, endpoints })
+    return { id, endpoint: result.endpoint, ...result.response }
+  } catch (error) {
+    // Every node would reject these credentials, so fail the whole command.
+    if (
+      !(error instanceof BalsaError) ||
+      error.code === 'UNAUTHENTICATED' ||
+      error.code === 'PERMISSION_DENIED'
+    )
+      throw error
+    const advice = error.code === 'INVALID_ARGUMENT' ? 'the node may be too old for this command: ' : ''
+    return { id, endpoint, error: advice + error.message }
   }
-  return { id, endpoint, error: failure ?? 'no address leads to this node' }
 }
 
 function formatNodeLevel(node: NodeLevel): string {

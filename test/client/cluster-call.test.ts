@@ -1,0 +1,147 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { callCluster, type ClusterCall, type Hello } from '../../src/client/cluster-call.ts'
+import { UnknownMethodError } from '../../src/client/refusals.ts'
+import { UnreachedError } from '../../src/client/unary-call.ts'
+import { sleep } from '../../src/clock.ts'
+import { PermissionDeniedError, UnauthenticatedError, UnavailableError } from '../../src/errors.ts'
+import { ManualClock, Outcome } from '../support/manual-clock.ts'
+
+interface FakeNode {
+  /** Default: silence. */
+  readonly hello?: Hello | Error
+  readonly helloMs?: number
+  readonly responseMs?: number
+  readonly error?: Error
+}
+
+const hello: Hello = {
+  clusterId: Uint8Array.of(1),
+  nodeId: 'n1',
+  leader: { id: 'n1', clientAddress: '', term: 1 },
+}
+const NODES = {
+  leader: { hello },
+  follower: { hello: { ...hello, nodeId: 'n2' } },
+  silent: {},
+  closed: { hello: new UnavailableError('closed'), error: new UnreachedError('closed') },
+  proxied: { hello: new UnauthenticatedError('the proxy needs a login') },
+  stale: { hello: { ...hello, nodeId: 'n3', isStale: true } },
+  leaderless: { hello: { ...hello, leader: undefined }, error: new UnavailableError('no leader') },
+  foreign: { hello: { ...hello, clusterId: Uint8Array.of(2) } },
+  far: { hello, helloMs: 4000 },
+  slow: { hello, responseMs: 4500 },
+  old: { hello, error: new UnknownMethodError('old') },
+  remote: { hello, error: new PermissionDeniedError('denied') },
+  strict: { hello, error: new UnauthenticatedError('wrong password') },
+  refusing: { hello, error: new UnavailableError('refused') },
+  dying: { hello, error: new UnavailableError('lost', { outcomeUnknown: true }) },
+} satisfies Record<string, FakeNode>
+
+type Name = keyof typeof NODES
+
+function start(endpoints: readonly Name[], options: Partial<ClusterCall<string>>) {
+  const clock = new ManualClock()
+  const nodes: Record<string, FakeNode> = { ...NODES }
+  const sent: string[] = []
+  const signals = new Map<string, AbortSignal>()
+  async function identify(endpoint: string, _timeoutMs: number, signal: AbortSignal): Promise<Hello | Error> {
+    signals.set(endpoint, signal)
+    await sleep(clock, nodes[endpoint]!.helloMs ?? 1)
+    return nodes[endpoint]!.hello ?? new Promise(() => {})
+  }
+  async function send(endpoint: string, remainingMs: number, signal: AbortSignal): Promise<string> {
+    const { responseMs = 1, error } = nodes[endpoint]!
+    sent.push(endpoint)
+    signals.set(endpoint, signal)
+    assert.ok(responseMs <= remainingMs)
+    await sleep(clock, responseMs)
+    if (error) throw error
+    return endpoint
+  }
+  const call = { endpoints, timeoutMs: 5000, isWrite: true, send, ...options }
+  return { clock, nodes, sent, signals, outcome: new Outcome(callCluster({ clock, identify }, call)) }
+}
+
+const ROWS: readonly [
+  kind: 'read' | 'write' | 'both',
+  endpoints: Name[],
+  sent: Name[],
+  result: string,
+  withinMs: number,
+][] = [
+  ['both', ['silent', 'leader'], ['leader'], 'leader', 300],
+  ['both', ['closed', 'stale', 'leaderless', 'follower'], ['follower'], 'follower', 10],
+  ['both', ['closed', 'stale'], ['stale'], 'stale', 10],
+  ['both', ['closed', 'proxied'], ['closed', 'proxied'], 'proxied', 10],
+  ['both', ['old', 'remote', 'leader'], ['old', 'remote', 'leader'], 'leader', 10],
+  ['both', ['closed', 'old', 'remote'], ['old', 'remote', 'closed'], 'denied', 10],
+  ['both', ['strict', 'leader'], ['strict'], 'wrong password', 10],
+  ['both', ['far', 'silent'], ['far'], 'far', 4010],
+  ['both', ['silent', 'slow', 'stale'], ['slow'], 'slow', 4800],
+  ['both', ['silent', 'leaderless'], ['leaderless'], 'no leader', 5000],
+  ['read', ['slow', 'follower'], ['slow', 'follower'], 'follower', 600],
+  ['read', ['refusing', 'follower'], ['refusing', 'follower'], 'follower', 10],
+  ['write', ['slow', 'leader'], ['slow'], 'slow', 4600],
+  ['write', ['dying', 'leader'], ['dying'], 'lost', 10],
+  ['write', ['refusing', 'follower'], ['refusing'], 'refused', 10],
+  ['write', ['follower', 'leader'], ['leader'], 'leader', 10],
+  ['write', ['silent', 'follower'], ['follower'], 'follower', 2100],
+  ['write', ['leaderless', 'foreign'], ['leaderless'], 'no leader', 10],
+]
+
+describe('callCluster', () => {
+  for (const [kinds, endpoints, expected, result, withinMs] of ROWS)
+    for (const kind of kinds === 'both' ? ['read', 'write'] : [kinds])
+      it(`sends a ${kind} for ${endpoints.join()} to ${expected.join()}`, async () => {
+        const { clock, outcome, sent } = start(endpoints, { isWrite: kind === 'write' })
+        await clock.advance(withinMs)
+        assert.deepEqual([outcome.value ?? outcome.error?.message, sent], [result, expected])
+      })
+
+  it('never resends a write whose outcome is unknown, even if it retries all else', async () => {
+    const { clock, outcome, sent } = start(['dying', 'leader'], { retries: () => true })
+    await clock.advance(5000)
+    assert.deepEqual([outcome.error, sent], [NODES.dying.error, ['dying']])
+  })
+
+  it('holds a write until a paused leader has a successor', async () => {
+    const { clock, nodes, outcome, sent } = start(['silent', 'follower'], {})
+    await clock.advance(1500)
+    assert.deepEqual(sent, [])
+    nodes.follower = NODES.leader
+    await clock.advance(150)
+    assert.equal(outcome.value, 'follower')
+  })
+
+  it('waits out an election, and risks no write on an endpoint without a hello', async () => {
+    const { clock, nodes, outcome, sent } = start(['silent', 'closed', 'leaderless'], { retries: () => true })
+    await clock.advance(4000)
+    nodes.leaderless = NODES.leader
+    await clock.advance(150)
+    assert.deepEqual([outcome.value, new Set(sent)], ['leaderless', new Set(['leaderless'])])
+  })
+
+  it('verifies even an only endpoint', async () => {
+    const { clock, outcome, sent } = start(['leader'], { verify: () => 'a stranger' })
+    await clock.advance(10)
+    assert.deepEqual([outcome.error?.message, sent], ['a stranger', []])
+  })
+
+  it('cancels all but the winner', async () => {
+    const { clock, signals } = start(['silent', 'slow', 'leader'], { isWrite: false })
+    await clock.advance(1000)
+    assert.deepEqual(
+      Array.from(signals.values(), ({ aborted }) => aborted),
+      [true, true, false],
+    )
+  })
+
+  it('ends when it is aborted', async () => {
+    const abort = new AbortController()
+    const { clock, outcome } = start(['silent', 'far'], { signal: abort.signal })
+    abort.abort()
+    await clock.settle()
+    assert.equal(outcome.error?.name, 'AbortedError')
+  })
+})
