@@ -162,8 +162,11 @@ export class SessionlessWrites {
   #watch(node: SimulatedNode, waitMs: number): () => boolean {
     const { replica } = node
     if (replica === undefined || replica.servingGuard.refusal !== undefined) return () => true
-    if (this.#world.nodes.some(({ isOld }) => isOld) || replica.machine.featureLevel < NEWEST_LEVEL)
-      return () => true
+    // A follower may apply the new level before its leader does.
+    const levels = [replica, this.#world.leaderNode?.replica ?? replica].map(
+      ({ machine }) => machine.featureLevel,
+    )
+    if (this.#world.nodes.some(({ isOld }) => isOld) || Math.min(...levels) < NEWEST_LEVEL) return () => true
     const { machine, scheduler } = replica
     const deadline = scheduler.clock.now() + waitMs
     const wasStale = replica.isStale
