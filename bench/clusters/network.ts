@@ -7,11 +7,14 @@ import { dropPackets } from './packet-loss.ts'
 
 const HOST = '127.0.0.1'
 
-/** Applies to both directions. */
+/** Applies to both directions by default. */
 export interface LinkCondition {
   readonly roundTripMs?: number
   /** Holds everything back, without closing connections. */
   readonly isCut?: boolean
+  /** Limits a cut to what the link's first node sends or receives. */
+  readonly only?: 'sent' | 'received'
+  readonly mbitPerSecond?: number
 }
 
 /**
@@ -49,12 +52,19 @@ export class Network implements AsyncDisposable {
     return `${HOST}:${(this.#entrances.get(node)!.address() as AddressInfo).port}`
   }
 
+  /** For Balsa, whose nodes may each know a peer by another address. It saves the search for the caller. */
+  linkAddress(from: NodeProcess, to: NodeProcess): string {
+    return from === to ? this.peerAddress(to) : `${HOST}:${this.#portBetween(from, to)}`
+  }
+
   /** Replaces the condition of one link. */
-  setLink(a: NodeProcess, b: NodeProcess, { roundTripMs = 0, isCut = false }: LinkCondition): void {
-    const directions = [[a.id, b.id] as const, [b.id, a.id] as const]
+  setLink(a: NodeProcess, b: NodeProcess, condition: LinkCondition): void {
+    const { roundTripMs = 0, isCut = false, only, mbitPerSecond = Infinity } = condition
+    const both = { sent: [a.id, b.id], received: [b.id, a.id] } as const
+    const directions = only === undefined ? Object.values(both) : [both[only]]
     this.#relays.get(pairOf(a, b))!.setFaults({
       cuts: isCut ? directions : [],
-      slow: { [a.id]: { delayMs: roundTripMs / 2, lossRate: 0 } },
+      slow: { [a.id]: { delayMs: roundTripMs / 2, lossRate: 0, mbitPerSecond } },
     })
   }
 

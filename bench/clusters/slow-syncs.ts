@@ -10,11 +10,22 @@ const SYNCS = 'fsync,fdatasync'
 /**
  * Delays every sync of a running node until the result is disposed of. Go bypasses libc, so this attaches strace, which
  * also slows the node's other system calls a little.
+ *
+ * @param files limits the delay to these files
  */
-export async function slowSyncs({ id, pid }: NodeProcess, delayMs: number): Promise<AsyncDisposable> {
-  const strace = spawn('strace', ['-f', '-qq', '-o', '/dev/null', ...filtersOf(delayMs), '-p', String(pid)], {
+export async function slowSyncs(
+  { id, pid }: NodeProcess,
+  delayMs: number,
+  files: readonly string[] = [],
+): Promise<AsyncDisposable> {
+  const filters = [...filtersOf(delayMs), ...files.flatMap((file) => ['-P', file])]
+  const strace = spawn('strace', ['-f', '-qq', '-o', '/dev/null', ...filters, '-p', String(pid)], {
     stdio: ['ignore', 'ignore', 'inherit'],
   })
+  // It would otherwise outlive this process for as long as a delay lasts.
+  const kill = (): void => void strace.kill('SIGKILL')
+  process.once('exit', kill)
+  strace.once('exit', () => process.off('exit', kill))
   await once(strace, 'spawn')
   await eventually(async () => {
     const status = await readFile(`/proc/${pid}/status`, 'utf8')

@@ -69,6 +69,7 @@ export const CHECKS = [
   check('fuzz-decoders', 120, 'the same for every message type', 'BALSA_BAD_INPUTS=500 npm test -- test/wire/bad-input --timeout 600'),
   check('robustness', 155, "responses and events that etcd's validators reject", campaign('robustness --seed SEED --short'), { needs: ['go'] }),
   check('failover', 60, "errors that etcd's client sees when the leader fails", 'npm run --silent bench -- failover --systems balsa --parts faults --faults 12 --parallel 1 --no-latency-check', { needs: ['go'] }),
+  check('impairments', 600, 'clients that one impaired node stops', campaign('impairments --systems balsa --parallel 2'), { gate: 'change', needs: ['go', 'protoc', 'strace'] }),
   check('compare-etcd', 25, "responses that differ from etcd's", campaign('compare-etcd --seed SEED'), { needs: ['etcd'] }),
   check('move-etcd', 30, 'data changed by a move from or to etcd', campaign('move-etcd --seed SEED'), { needs: ['etcd'] }),
   check('interop', 90, 'failures with gRPC in Go, Python and JavaScript', campaign('interop'), { needs: ['go'] }),

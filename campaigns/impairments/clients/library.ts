@@ -1,0 +1,128 @@
+// The library, with its default settings.
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { setInterval } from 'node:timers/promises'
+import { BalsaClient, type ClientOptions } from '../../../src/index.ts'
+import { until } from '../../../test/support/until.ts'
+import type { Probes } from '../probes.ts'
+import { LONG_LEASE, type Scene } from '../scene.ts'
+
+const MIRROR_POLL_MS = 100
+
+type Task = (held: { readonly signal: AbortSignal }) => unknown
+
+/** The calls that wait for their turn, and then hold it. */
+const TURNS: Readonly<Record<string, (client: BalsaClient, name: string, task: Task) => Promise<unknown>>> = {
+  lock: (client, name, task) => client.lock(name, task),
+  semaphore: (client, name, task) => client.lock(name, task, { permits: 2 }),
+  runOnce: (client, name, task) => client.runOnce(name, task),
+  elect: (client, name, task) => client.elect(name).then(task),
+  lead: (client, name, task) => client.lead(name, task),
+}
+
+/** No call may fail, whether its client is busy, was idle or is new. */
+export async function startCalls(scene: Scene, probes: Probes): Promise<void> {
+  const client = connect(scene)
+  let sum = 0
+  await probes.repeat('increment', async () => {
+    const expected = sum + 1
+    sum = await client.increment('calls/sum')
+    assert.equal(sum, expected)
+  })
+  await probes.repeat('update', () => client.update('calls/updated', () => `${Date.now()}`))
+  await probes.repeat('scan', () => drain(client.scan({ prefix: 'calls/' }, { pageSize: 1 })))
+  for (const readFrom of ['leader', 'any', 'nearest'] as const) {
+    const reader = connect(scene, { readFrom })
+    await probes.repeat(`get from ${readFrom}`, async () => {
+      const acknowledged = sum
+      assert.ok(Number((await reader.get('calls/sum'))?.text()) >= acknowledged, 'the read is stale')
+    })
+  }
+  const { revision } = await client.put('calls/changed', 'value')
+  const calls: Record<string, (client: BalsaClient) => Promise<unknown>> = {
+    connect: (client) => client.connect(),
+    put: (client) => client.put('calls/put', 'value'),
+    changes: (client) => drain(client.changes({ prefix: 'calls/changed' }, { fromRevision: revision })),
+    deleteInBatches: (client) => client.deleteInBatches({ prefix: 'calls/put' }),
+    members: (client) => client.members(),
+  }
+  const idle = connect(scene)
+  await idle.put('calls/put', 'value')
+  for (const [name, call] of Object.entries(calls)) {
+    probes.once('impaired', `${name} of an idle client`, () => call(idle))
+    probes.stagger(() => probes.add(`${name} of a new client`).time(() => withNewClient(scene, call)))
+  }
+}
+
+export async function startWatches(scene: Scene, probes: Probes): Promise<void> {
+  const client = connect(scene)
+  const watch = client.watch({ prefix: 'tick' })
+  let version: number | undefined
+  probes.follow('watch', watch, ({ entry }) => {
+    if (version !== undefined) assert.equal(entry?.version, version + 1, 'a change is missing or repeated')
+    version = entry?.version
+    return entry?.text()
+  })
+  const mirror = await client.mirror({ prefix: 'tick' })
+  probes.follow('mirror', setInterval(MIRROR_POLL_MS), () => mirror.get('tick')?.text())
+  await until('the first change', () => version)
+
+  const leadership = await scene.control.elect('watched', LONG_LEASE)
+  const leaders = client.watchLeader('watched')[Symbol.asyncIterator]()
+  await leaders.next()
+  const vacancy = leaders.next()
+  probes.once('impaired', 'watchLeader', () => Promise.all([leadership.resign(), vacancy]))
+  probes.once('impaired', 'watch of a new client', () =>
+    withNewClient(scene, (client) => client.watch({ prefix: 'tick' })[Symbol.asyncIterator]().next()),
+  )
+  probes.once('impaired', 'mirror of a new client', () =>
+    withNewClient(scene, async (client) => {
+      const mirror = await client.mirror({ prefix: 'tick' })
+      const first = mirror.get('tick')?.text()
+      await until('a change', () => mirror.get('tick')?.text() !== first)
+    }),
+  )
+  probes.once('late', 'connected', () => assert.ok(watch.connected && mirror.connected, 'not connected'))
+}
+
+/** Each kind of turn has a holder that must keep it, and a waiter that must get it once the node is impaired. */
+export async function startWaiters(scene: Scene, probes: Probes): Promise<void> {
+  const client = connect(scene)
+  const hold = (kind: string, name: string): Promise<void> =>
+    new Promise((resolve) => {
+      const probe = probes.add(`keeping ${name}`)
+      TURNS[kind]!(client, name, async ({ signal }) => {
+        resolve()
+        await once(signal, 'abort')
+        probe.fail(signal.reason)
+      }).catch((error) => probe.fail(error))
+    })
+
+  for (const kind of Object.keys(TURNS)) {
+    await hold(kind, `held/${kind}`)
+    const name = `awaited/${kind}`
+    const permits = kind === 'semaphore' ? 2 : 1
+    if (permits > 1) await scene.control.lock(name, { ...LONG_LEASE, permits })
+    const blocker = await scene.control.lock(name, { ...LONG_LEASE, permits })
+    const acquired = hold(kind, name)
+    await scene.queued(name, permits + 1)
+    probes.once('impaired', kind, () => Promise.all([blocker.release(), acquired]))
+  }
+  const lease = await client.lease({ ttlMs: 10_000 })
+  probes.once('late', 'keeping a lease', () => lease.signal.throwIfAborted())
+}
+
+function connect(scene: Scene, options: Pick<ClientOptions, 'readFrom'> = {}): BalsaClient {
+  return new BalsaClient({ endpoints: scene.endpoints(), ...options })
+}
+
+async function withNewClient(scene: Scene, use: (client: BalsaClient) => Promise<unknown>): Promise<void> {
+  await using client = connect(scene)
+  await use(client)
+}
+
+async function drain(items: AsyncIterable<unknown>): Promise<void> {
+  const all = []
+  for await (const item of items) all.push(item)
+  assert.ok(all.length > 0, 'the result is empty')
+}

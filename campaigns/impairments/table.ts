@@ -1,0 +1,101 @@
+import { markdownTable } from '../../bench/all/page.ts'
+import type { System } from '../../bench/failover/systems.ts'
+import type { ImpairmentName } from './impairments.ts'
+import type { Measurement } from './probes.ts'
+import type { Role } from './scene.ts'
+
+const OWN_BOUND_MS = 12_000
+const BEYOND_KEEPALIVE_MS = 15_000
+
+/** The longest wait that each client may see. A keepalive is the time before a ping, plus the ping's timeout. */
+export const BOUNDS_MS = Object.freeze({
+  calls: OWN_BOUND_MS,
+  watches: OWN_BOUND_MS,
+  waiters: OWN_BOUND_MS,
+  commands: OWN_BOUND_MS,
+  status: OWN_BOUND_MS,
+  python: 6000 + BEYOND_KEEPALIVE_MS,
+  go: 11_500 + BEYOND_KEEPALIVE_MS,
+  'grpc-js': 6000 + BEYOND_KEEPALIVE_MS,
+  'etcd-go': 12_000 + BEYOND_KEEPALIVE_MS,
+})
+
+export type ClientName = keyof typeof BOUNDS_MS
+export const CLIENTS = Object.freeze(Object.keys(BOUNDS_MS) as ClientName[])
+export const ROLES: readonly Role[] = Object.freeze(['leader', 'follower', 'replica'])
+
+export interface Row {
+  readonly system: System
+  readonly impairment: ImpairmentName
+  readonly role: Role
+  readonly clients: readonly ClientName[]
+}
+
+export interface Cell {
+  readonly client: ClientName
+  readonly measurements: readonly Measurement[]
+}
+
+export interface Outcome {
+  readonly row: Row
+  /** Undefined if the row could not be set up. */
+  readonly cells: readonly Cell[] | undefined
+}
+
+export function whyInapplicable({ system, impairment, role }: Row): string | undefined {
+  if (impairment === 'snapshot' && role === 'leader') return 'A leader receives no snapshot.'
+  if (system === 'etcd' && role === 'replica')
+    return 'etcd has no read replicas: its learners refuse most calls.'
+  return undefined
+}
+
+export function labelOf({ impairment, role }: Row): string {
+  return `${impairment}, ${role}`
+}
+
+/** One line for each call that failed or exceeded its bound. */
+export function violationsOf({ client, measurements }: Cell): string[] {
+  return measurements.flatMap((measurement) => {
+    const { name, ms, error } = measurement
+    if (error !== undefined) return `${client}: ${name}: ${error.trim().replaceAll('\n', ' ')}`
+    const bound = BOUNDS_MS[client]
+    return ms > bound
+      ? `${client}: ${name}: waited ${secondsOf(measurement)} s; the bound is ${bound / 1000} s`
+      : []
+  })
+}
+
+/** etcd is only measured. */
+export function hasPassed({ row, cells }: Outcome): boolean {
+  return cells !== undefined && (row.system === 'etcd' || cells.flatMap(violationsOf).length === 0)
+}
+
+/** The longest wait in each cell. Violations are bold. */
+export function tableOf(outcomes: readonly Outcome[]): string {
+  const columns = new Set<string>()
+  const lines = new Map<string, Map<string, string>>()
+  for (const { row, cells } of outcomes) {
+    const line = lines.get(labelOf(row)) ?? new Map<string, string>()
+    lines.set(labelOf(row), line)
+    for (const client of row.clients) {
+      const column = row.system === 'etcd' ? `${client} on etcd` : client
+      const cell = cells?.find((each) => each.client === client)
+      columns.add(column)
+      line.set(column, cell === undefined ? '**not run**' : textOf(cell))
+    }
+  }
+  return markdownTable(
+    ['Longest wait (s)', ...columns],
+    [...lines].map(([label, line]) => [label, ...[...columns].map((column) => line.get(column) ?? 'n/a')]),
+  )
+}
+
+function textOf(cell: Cell): string {
+  if (cell.measurements.some(({ error }) => error !== undefined)) return '**error**'
+  const longest = cell.measurements.reduce((a, b) => (b.ms > a.ms ? b : a))
+  return violationsOf(cell).length > 0 ? `**${secondsOf(longest)}**` : (longest.ms / 1000).toFixed(1)
+}
+
+function secondsOf({ ms, isUnfinished }: Measurement): string {
+  return isUnfinished ? `> ${Math.floor(ms / 1000)}` : (ms / 1000).toFixed(1)
+}
