@@ -1,6 +1,6 @@
 // `{dir}` is a temporary directory, `{lease}` a lease, and `{healthy}` and `{victim}` are node ids.
 
-/** The sequences run side by side, once the node is impaired. */
+/** The sequences are independent of each other, and run once the node is impaired. */
 export const SEQUENCES: readonly (readonly string[])[] = [
   ['put cli/a 1', 'cas cli/a 1 2', 'incr cli/a', 'history cli/a', 'delete cli/a'],
   ['get tick', 'ls seed/', 'count seed/', 'du seed/', 'transaction {"then":[{"put":"cli/b","value":"1"}]}'],

@@ -14,8 +14,10 @@ import { EXIT_CODES, LAST_SEQUENCE, SEQUENCES, WAITING_COMMANDS } from './comman
 
 const POLL_MS = 100
 const STATUS_PAUSE_MS = 500
-/** Spreads the commands of a sequence over the time before and after the cluster notices the impairment. */
-const COMMAND_PAUSE_MS = 4500
+/** Spreads the commands over the time before and after the cluster notices the impairment. */
+const COMMAND_PAUSE_MS = 1000
+/** A slow command opens further connections, so many at a time keep a busy machine from recovering. */
+const COMMAND_LANES = 3
 
 export async function startCommands(scene: Scene, probes: Probes): Promise<void> {
   const dir = dirname(scene.victim.dataDir)
@@ -35,7 +37,11 @@ export async function startCommands(scene: Scene, probes: Probes): Promise<void>
       await Promise.all([probes.add(line).time(() => balsa(scene, args, EXIT_CODES[line])), sleep(pauseMs)])
     }
   }
-  for (const lines of SEQUENCES) probes.stagger(() => runSequence(lines, COMMAND_PAUSE_MS))
+  const remaining = SEQUENCES.values()
+  for (let lane = 0; lane < COMMAND_LANES; lane++)
+    probes.stagger(async () => {
+      for (const lines of remaining) await runSequence(lines, COMMAND_PAUSE_MS)
+    })
   probes.schedule('reconfiguring', () => runSequence(LAST_SEQUENCE, 0))
 
   const { stdout } = keepRunning(scene, probes, ['watch', 'tick'])
