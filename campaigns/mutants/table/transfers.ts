@@ -188,7 +188,7 @@ export const TRANSFERS: readonly Mutant[] = [
     caughtBy: tests('replica/speed/own-traffic.slow'),
   },
   {
-    name: 'slow-leader-circles',
+    name: 'futile-handover-repeated',
     mistake: 'A new leader repeats the handover that did not help its predecessor',
     edits: [
       {
