@@ -263,7 +263,8 @@ class EndpointSearch<Response> {
     return (
       errors.find((error) => !(error instanceof UnavailableError || error instanceof UnknownMethodError)) ??
       errors.find((error) => error instanceof UnavailableError) ??
-      errors[0] ??
+      // An endpoint that is down may run a newer release, so a missing method does not outrank it.
+      this.#in('resting')[0]?.error ??
       this.#candidates.find(({ error }) => error !== undefined)?.error ??
       new UnreachedError(`${endpoints}: no response within ${this.#call.timeoutMs} ms`)
     )
