@@ -69,10 +69,13 @@ const TABLE = {
     async begin(scene) {
       const { cluster, victim } = scene
       const before = victim.log().length
-      cluster.network.setLinksOf(victim, { isCut: true })
+      // After a cut, etcd's node does not get a snapshot in time, so it falls behind by being down.
+      if (cluster.name === 'etcd') await victim.stop('SIGKILL')
+      else cluster.network.setLinksOf(victim, { isCut: true })
       await sleep(DISCONNECT_MS)
       await writeBallast(scene, 40)
       cluster.network.setLinksOf(victim, { mbitPerSecond: 1 })
+      if (cluster.name === 'etcd') cluster.start(victim)
       await until('the snapshot', () => /receiving (a|database) snapshot/.test(victim.log().slice(before)))
     },
     confirm({ victim }) {
