@@ -45,6 +45,16 @@ export class Transfer {
     return true
   }
 
+  /**
+   * For a leader that steps down now, and cannot wait for replies: spares the others their election timeout if one of
+   * them is ready. If that one has died, they hold an ordinary election.
+   */
+  nameSuccessor(): void {
+    if (!this.start([...this.#progress.keys()])) return
+    for (const id of this.#alive.keys()) this.markAlive(id)
+    this.proceed()
+  }
+
   /** True until TimeoutNow has been sent or the transfer is aborted. */
   get isPending(): boolean {
     return this.#state.transferring === true && !this.#sentTimeoutNow

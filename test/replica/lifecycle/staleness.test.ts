@@ -70,6 +70,16 @@ describe('a stale node', () => {
         }))
 })
 
+describe('a leader whose log hangs', () => {
+  it('has a successor well within the default timeout of a call', () =>
+    SimulatedCluster.run(3, SETTINGS, (cluster) => {
+      const { followers, leader } = cluster
+      cluster.hangDisk(leader, 'log')
+      writeFor(cluster, 2500)
+      assert.ok(followers.includes(cluster.leader))
+    }))
+})
+
 describe('no node is stale', () => {
   const ALIKE: Readonly<Record<string, (cluster: SimulatedCluster, id: string) => void>> = {
     'all syncs take four seconds': (cluster, id) => cluster.setSyncMs(id, 4000),
