@@ -29,7 +29,8 @@ async function assertRefuses(address: string, why: RegExp): Promise<void> {
     [range, login, page].map(({ status }) => status),
     [503, 503, 503],
   )
-  assert.match(await watch.text(), /no leader/)
+  // After `no leader`, etcd's client would not resume the watch at another node.
+  assert.match(await watch.text(), /"code":14,"message":"etcdserver: server stopped"/)
   assert.match(await page.text(), why)
 }
 
