@@ -107,8 +107,9 @@ export class SuspendedClient {
       const leases = this.#world.leaderNode?.replica?.machine.leases
       return leases !== undefined && leases.find(lease) === undefined
     })
-    // Simulating the hour would take too long. In the runs with short sessions, this client's has expired anyway.
-    laptop.clock.skewMs += HOUR_MS
+    // Simulating the hours would take too long. In the runs with short sessions, this client's has expired anyway. A
+    // suspension shows only as far as it exceeds a step back just before it.
+    laptop.clock.skewMs += 3 * HOUR_MS
     laptop.clock.setRate(1)
     laptop.resume()
   }
