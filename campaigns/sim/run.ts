@@ -7,6 +7,7 @@ import type { Plan } from './plan.ts'
 import { describeNode, runUntilRepaired } from './self-repair/faults.ts'
 import { makeMistake } from './self-repair/mistakes.ts'
 import { abandonSession, isOverResponseBudget } from './swarm/abandoned-session.ts'
+import { expectBlockingJobOnce } from './swarm/blocking-job.ts'
 import { problemOf } from './verdict.ts'
 import type { TraceLine } from './trace.ts'
 import type { Breach } from './stage.ts'
@@ -146,6 +147,7 @@ class Run {
     this.#expectTimes()
     this.#expectAgreement()
     this.#expectWatchersCaughtUp()
+    if (world.swarm?.jobs !== undefined && world.breach === undefined) expectBlockingJobOnce(world)
     if (hasBandwidth && world.breach === undefined) expectCatchUpOverFullUplink(world)
     if (world.plan.swarm?.features.has('suspended-client') && world.breach === undefined)
       new SuspendedClient(world).expectRecovery()

@@ -69,7 +69,7 @@ export const IMPAIRMENTS: readonly Mutant[] = [
       {
         file: 'src/client/cluster-call.ts',
         find: ' && isStale !== true',
-        replace: '',
+        replace: ' && isStale !== null',
       },
     ],
     caughtBy: tests('client/cluster-call'),

@@ -22,7 +22,11 @@ const GUARDS: readonly Guard[] = [
     pattern: /not keeping up/,
     conditions: ['stalled', 'behind', 'no leader', 'connected'],
   },
-  { name: 'no data to serve', pattern: /use another node/, conditions: ['connected'] },
+  {
+    name: 'no data to serve',
+    pattern: /(data yet|member of the cluster): use another node/,
+    conditions: ['connected'],
+  },
   // The job runs without them, so no call fails.
   { name: 'job details', pattern: /no room for a job's details/, conditions: [] },
   { name: 'quota', pattern: /^QUOTA_EXCEEDED/, conditions: ['quota'] },
