@@ -67,7 +67,7 @@ export const GUARDS: readonly Mutant[] = [
       {
         file: 'src/replica/lifecycle/leader-priority.ts',
         find: `spaceGuard.lowSpaceBytes !== undefined && spaceGuard.hasMajority(peers.view())`,
-        replace: `spaceGuard.lowSpaceBytes === 0`,
+        replace: `spaceGuard.lowSpaceBytes === 0 && spaceGuard.hasMajority(peers.view())`,
       },
     ],
     caughtBy: swarm('priorities', 'low-disk'),

@@ -209,7 +209,7 @@ export const SESSIONS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/state/level-state-store.ts',
-        find: `    for (const change of this.#summaries!.track(final, summaries)) if (batch.add(change)) await this.pause()\n`,
+        find: `    for (const change of this.#summaries!.track(final, summaries)) if (batch.add(change)) await this.pause().then(advanced)\n`,
         replace:
           `    for (const change of this.#summaries!.track(final, summaries)) {\n` +
           `      await batch.write()\n` +
