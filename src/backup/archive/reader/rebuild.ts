@@ -136,3 +136,14 @@ export async function verifyAll(timeline: Timeline, clock: Clock, onRead: OnRead
   }
   if (damage.size > 0) throw new DamagedDataError([...damage].join('\n'))
 }
+
+/** The time that a lease would have left after a restore. */
+export function lifetimeIn(
+  { leases, clusterTimeMs }: StateMachine,
+  id: bigint,
+): { ttlMs: number; leftMs: number } | undefined {
+  const lease = leases.find(id)
+  if (lease === undefined) return undefined
+  const elapsedMs = lease.renewedAtMs === 0 ? 0 : Math.max(0, clusterTimeMs - lease.renewedAtMs)
+  return { ttlMs: lease.ttlMs, leftMs: Math.max(0, lease.ttlMs - elapsedMs) }
+}

@@ -3,7 +3,6 @@ import type { Command } from 'commander'
 import type { Timeline } from '../../../backup/archive/reader/timeline.ts'
 import { systemClock } from '../../../clock.ts'
 import { UnavailableError } from '../../../errors.ts'
-import type { StateMachine } from '../../../kv/types.ts'
 import {
   addRestorePointOptions,
   chooseRestorePoint,
@@ -15,7 +14,7 @@ import {
 } from '../../backup/archive-source.ts'
 import { type CliContext, type Invocation, print, write } from '../../context.ts'
 import { escapeField } from '../../output/escape.ts'
-import { ExportRecords, KEEP_TTL_HELP, type Lifetime } from '../../output/export-records.ts'
+import { ExportRecords, KEEP_TTL_HELP } from '../../output/export-records.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
 import { type IdentityFlag, identityOption, readIdentities } from '../../backup/key-files.ts'
@@ -200,7 +199,7 @@ async function get(
   prefix: Buffer,
   flags: GetFlags,
 ): Promise<number> {
-  const { entriesOf, openRestorePoint, withState } = await loadRebuildModule()
+  const { entriesOf, lifetimeIn, openRestorePoint, withState } = await loadRebuildModule()
   const restorePoint = await chooseRestorePoint(timeline, flags)
   using progress = showProgress(context.stderr, 'Reading', 0)
   const archivedState = openRestorePoint(timeline.archive, restorePoint, progressReporter(progress, signal))
@@ -226,14 +225,6 @@ async function get(
     `${json ? JSON.stringify({ ...restorePointJson(timeline, restorePoint, flags), keys }) : summary}\n`,
   )
   return keys === 0 ? ExitCode.NotFound : ExitCode.Ok
-}
-
-/** The time that a lease would have left after a restore. */
-function lifetimeIn({ leases, clusterTimeMs }: StateMachine, id: bigint): Lifetime | undefined {
-  const lease = leases.find(id)
-  if (lease === undefined) return undefined
-  const elapsedMs = lease.renewedAtMs === 0 ? 0 : Math.max(0, clusterTimeMs - lease.renewedAtMs)
-  return { ttlMs: lease.ttlMs, leftMs: Math.max(0, lease.ttlMs - elapsedMs) }
 }
 
 async function verify(

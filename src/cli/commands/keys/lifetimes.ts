@@ -1,9 +1,8 @@
 // A key's lifetime is its lease, and a write without one makes the key permanent.
 import type { LeaseInfo } from '../../../client/lease-admin.ts'
 import type { Entry } from '../../../client/results.ts'
+import { keyAfter, keyString } from '../../../client/scan.ts'
 import { BalsaError, InvalidArgumentError, PermissionDeniedError, TimeoutError } from '../../../errors.ts'
-import { keyAfter } from '../../../wire/range.ts'
-import { keyString } from '../../../wire/transaction.ts'
 import { callOptions } from '../../global-options.ts'
 import type { Call } from '../../with-client.ts'
 
