@@ -26,6 +26,8 @@ export function connect(service) {
   })
   const metadata = new Metadata()
   metadata.set('authorization', `Bearer ${env('BALSA_TOKEN')}`)
+  // With this header, a node that is cut off refuses a call instead of waiting for a leader.
+  metadata.set('hasleader', 'true')
   return (method, request, timeoutMs = 60_000) =>
     retry((options) => promisify(client[method]).call(client, request, metadata, options), timeoutMs)
 }

@@ -41,7 +41,8 @@ def wait(method, request):
     """Calls without a deadline, which can cost the place in the queue. A wait can outlast gRPC's five attempts."""
     while True:
         try:
-            return method(request)
+            # With this header, a node that is cut off refuses the call instead of waiting for a leader.
+            return method(request, metadata=[("hasleader", "true")])
         except grpc.RpcError as error:
             if error.code() != grpc.StatusCode.UNAVAILABLE:
                 raise

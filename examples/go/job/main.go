@@ -11,6 +11,7 @@ import (
 	balsa "example.com/app/balsa/v1"
 	"example.com/app/cluster"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
 
@@ -47,8 +48,10 @@ func work(description string, token uint64) {
 
 // wait calls without a deadline, which can cost the place in the queue. A wait can outlast gRPC's five attempts.
 func wait[In, Out any](method cluster.Method[In, Out], request In) Out {
+	// With this header, a node that is cut off refuses the call instead of waiting for a leader.
+	ctx := metadata.AppendToOutgoingContext(context.Background(), "hasleader", "true")
 	for {
-		response, err := method(context.Background(), request)
+		response, err := method(ctx, request)
 		if status.Code(err) != codes.Unavailable {
 			return cluster.Must(response, err)
 		}
