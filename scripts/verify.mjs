@@ -1,48 +1,101 @@
 // `npm run verify` only checks, and writes nothing, not even a cache. `npm run fix` (--fix) applies automatic fixes.
 import { spawn } from 'node:child_process'
 import { existsSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { parseArgs } from 'node:util'
+import { filesAt } from './checks/change.mjs'
+import { isCode } from './checks/imports.mjs'
+import { orExit } from './checks/plan.mjs'
 import { RUN_TYPESCRIPT } from './lib/typescript.mjs'
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)))
 const modules = join(root, 'node_modules')
 
-/** @type {[string, string[]][]} the name of each check, and the arguments for Node */
-const VERIFY = [
-  ['types', [join(modules, 'typescript', 'bin', 'tsc'), '-p', '.', '--noEmit', '--incremental', 'false']],
-  ['types of the console', [join(modules, 'typescript', 'bin', 'tsc'), '-p', 'src/console/ui']],
-  ['lint', [join(modules, 'eslint', 'bin', 'eslint.js'), '.', '--max-warnings=0']],
-  ['format', [join(modules, 'prettier', 'bin', 'prettier.cjs'), '--check', '--log-level=warn', '.']],
-  ['mutants', [...RUN_TYPESCRIPT, 'campaigns/mutants/compile.ts']],
-  [
-    'imports',
-    [
-      join(modules, 'dependency-cruiser', 'bin', 'dependency-cruise.mjs'),
-      '--output-type=err-long',
-      'src',
-      'bench',
-      'campaigns',
-    ],
-  ],
-]
+const USAGE = `Usage: npm run verify -- [options] [PATH...]
 
-/** @type {[string, string[]][]} */
-const FIX = [
-  ['lint', [join(modules, 'eslint', 'bin', 'eslint.js'), '.', '--fix']],
-  ['format', [join(modules, 'prettier', 'bin', 'prettier.cjs'), '--write', '--log-level=warn', '.']],
-]
+Checks lint, types, formatting and the layers of imports, and that the mutants compile. It changes nothing.
+With PATHs, it checks only those, and the types of the files that import them directly. It then compiles no mutants.
 
+Options:
+  --fix  apply lint and formatting fixes instead, as npm run fix does`
+
+const TSC = join(modules, 'typescript', 'bin', 'tsc')
+const ESLINT = join(modules, 'eslint', 'bin', 'eslint.js')
+const PRETTIER = join(modules, 'prettier', 'bin', 'prettier.cjs')
+const CRUISER = join(modules, 'dependency-cruiser', 'bin', 'dependency-cruise.mjs')
+
+/** The directories that have rules for imports. */
+const LAYERED = ['src', 'bench', 'campaigns']
+
+/** @typedef {[name: string, argsForNode: string[]]} Step */
+
+/** @type {Step} */
+const IMPORTS = ['imports', [CRUISER, '--output-type=err-long', ...LAYERED]]
+
+const { values, positionals } = orExit(USAGE, () =>
+  parseArgs({
+    allowPositionals: true,
+    options: { fix: { type: 'boolean' }, help: { type: 'boolean', short: 'h' } },
+  }),
+)
+if (values.help) {
+  console.log(USAGE)
+  process.exit(0)
+}
+const shouldFix = values.fix === true
+// npm runs scripts in the root, and names the caller's directory in INIT_CWD.
+const paths = positionals.map((path) => resolve(process.env.INIT_CWD ?? '.', path))
+const steps = paths.length === 0 ? allSteps() : stepsFor(orExit(USAGE, () => filesAt(root, paths)))
 if (!existsSync(modules)) {
   console.error('Dependencies are not installed. Run `npm ci` or `npm test` first.')
   process.exit(1)
 }
-const shouldFix = process.argv.includes('--fix')
-const steps = shouldFix ? [...FIX] : [...VERIFY]
 let failed = 0
 // Checks run two at a time. Fixes write files, so they run one at a time.
 await Promise.all(Array.from({ length: shouldFix ? 1 : 2 }, work))
 process.exitCode = failed > 0 ? 1 : 0
+
+/** @returns {Step[]} lint comes first, because it takes about as long as all the others together */
+function allSteps() {
+  if (shouldFix) return [lint(['.']), format(['.'])]
+  return [
+    lint(['.']),
+    ['types', [TSC, '-p', '.', '--noEmit', '--incremental', 'false']],
+    ['types of the console', [TSC, '-p', 'src/console/ui']],
+    format(['.']),
+    ['mutants', [...RUN_TYPESCRIPT, 'campaigns/mutants/compile.ts']],
+    IMPORTS,
+  ]
+}
+
+/** @param {string[]} files relative to the root; some may have been deleted */
+function stepsFor(files) {
+  const present = files.map((file) => join(root, file)).filter((path) => existsSync(path))
+  const code = files.filter(isCode)
+  /** @type {Step[]} */
+  const chosen = []
+  if (present.some(isCode)) chosen.push(lint(present.filter(isCode)))
+  if (present.length > 0) chosen.push(format(present))
+  if (shouldFix) return chosen
+  if (code.length > 0) chosen.push(['types', ['scripts/checks/types.mjs', ...code]])
+  // Cycles and unreachable files show only in the whole graph.
+  if (code.some((file) => LAYERED.some((dir) => file.startsWith(`${dir}/`)))) chosen.push(IMPORTS)
+  return chosen
+}
+
+/** @type {(targets: string[]) => Step} */
+function lint(targets) {
+  return ['lint', [ESLINT, shouldFix ? '--fix' : '--max-warnings=0', '--no-warn-ignored', ...targets]]
+}
+
+/** @type {(targets: string[]) => Step} */
+function format(targets) {
+  return [
+    'format',
+    [PRETTIER, shouldFix ? '--write' : '--check', '--log-level=warn', '--ignore-unknown', ...targets],
+  ]
+}
 
 async function work() {
   for (let step = steps.shift(); step !== undefined; step = steps.shift()) {

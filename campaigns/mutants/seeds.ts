@@ -12,7 +12,8 @@ export interface SeededResult {
 
 export type SeededCatcher = Exclude<Catcher, { kind: 'tests' }>
 
-const SIMULATION = 'campaigns/mutants/simulation-run.ts'
+export const MODEL = 'campaigns/mutants/model-run.ts'
+export const SIMULATION = 'campaigns/mutants/simulation-run.ts'
 
 /** The seed runner produced no result because the tree fails to start. */
 export class StartupError extends Error {
@@ -31,7 +32,7 @@ export async function runSeeds(
 ): Promise<SeededResult> {
   const args =
     catcher.kind === 'model'
-      ? ['campaigns/mutants/model-run.ts', catcher.servers, catcher.spares, catcher.seeds, +catcher.leases]
+      ? [MODEL, catcher.servers, catcher.spares, catcher.seeds, +catcher.leases]
       : catcher.kind === 'simulation'
         ? [SIMULATION, catcher.nodes, catcher.seeds, catcher.leaseHolders ?? 0, ...(catcher.faults ?? [])]
         : [

@@ -21,17 +21,18 @@ export class TreeCopy implements Disposable {
   readonly root: string
 
   /** @param source the root of the tree to copy */
-  constructor(source: string) {
+  constructor(source: string, parts: readonly string[] = PARTS) {
     this.root = temporaryDirectory()
-    for (const part of PARTS) {
+    for (const part of parts) {
       if (existsSync(join(source, part)))
         cpSync(join(source, part), join(this.root, part), { recursive: true })
     }
     symlinkSync(join(source, 'node_modules'), join(this.root, 'node_modules'))
-    // The cache is keyed by file content, so all copies can share it.
-    const cache = join(source, '.cache')
+    // This cache is keyed by file content, so all copies can share it. A build needs the rest of .cache to itself.
+    const cache = join(source, '.cache', 'erased')
     mkdirSync(cache, { recursive: true })
-    symlinkSync(cache, join(this.root, '.cache'))
+    mkdirSync(join(this.root, '.cache'))
+    symlinkSync(cache, join(this.root, '.cache', 'erased'))
   }
 
   /** Writes the changed files. Returns a function that restores the originals. */

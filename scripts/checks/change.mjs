@@ -1,7 +1,7 @@
 // Finds the files of the current change.
 import { spawnSync } from 'node:child_process'
 import { existsSync, readdirSync } from 'node:fs'
-import { join, relative, sep } from 'node:path'
+import { join, relative, resolve, sep } from 'node:path'
 
 /**
  * @typedef {object} Change
@@ -28,7 +28,8 @@ const GENERATED = /^(node_modules|dist|\.git|\.cache|\.balsa|\.build-.*)$/
 export function findChange(root, { paths = [], base, ciBase }) {
   if (paths.length > 0) {
     if (base !== undefined) throw new Error('give either paths or --base, not both')
-    return namedChange(root, paths)
+    const files = filesAt(root, paths)
+    return { files, isKnown: true, description: `${countOf(files, 'file')} named` }
   }
   const head = commitOf(root, 'HEAD')
   if (head === undefined) {
@@ -48,7 +49,7 @@ export function findChange(root, { paths = [], base, ciBase }) {
   // A fresh clone cannot tell which of its commits are new.
   if (named === undefined && mergeBase === head && files.length === 0)
     return unknownChange(`${ref} already has everything in this tree`, [])
-  const description = `${countOf(files)} changed since ${mergeBase.slice(0, 8)}, the merge base with ${ref}`
+  const description = `${countOf(files, 'file')} changed since ${mergeBase.slice(0, 8)}, the merge base with ${ref}`
   return { files, isKnown: true, description, base: mergeBase }
 }
 
@@ -74,17 +75,23 @@ export function git(root, args) {
   return status === 0 ? stdout : undefined
 }
 
-/** @type {(root: string, paths: readonly string[]) => Change} */
-function namedChange(root, paths) {
+/**
+ * The files in these paths. A deleted file counts if a commit had it. Throws for any other path without files.
+ *
+ * @param {string} root
+ * @param {readonly string[]} paths absolute, or relative to the root
+ */
+export function filesAt(root, paths) {
   const all = filesOf(root)
   const named = paths.flatMap((path) => {
-    const name = relative(root, path).replaceAll(sep, '/')
+    const name = relative(root, resolve(root, path)).replaceAll(sep, '/')
     const found = all.filter((file) => name === '' || file === name || file.startsWith(`${name}/`))
-    if (found.length === 0) throw new Error(`${path} is not a file or directory of this project`)
-    return found
+    if (found.length > 0) return found
+    if (git(root, ['--literal-pathspecs', 'rev-list', '-1', '--full-history', 'HEAD', '--', name]))
+      return name
+    throw new Error(`${path} is not a file or directory of this project`)
   })
-  const files = [...new Set(named)].sort()
-  return { files, isKnown: true, description: `${countOf(files)} named` }
+  return [...new Set(named)].sort()
 }
 
 /** @type {(reason: string, files: string[]) => Change} */
@@ -119,7 +126,7 @@ function walk(root, prefix) {
     .flatMap((entry) => (entry.isDirectory() ? walk(root, `${prefix}${entry.name}/`) : prefix + entry.name))
 }
 
-/** @param {readonly string[]} files */
-function countOf({ length }) {
-  return length === 1 ? '1 file' : `${length} files`
+/** @type {(items: readonly unknown[], noun: string) => string} */
+export function countOf({ length }, noun) {
+  return length === 1 ? `1 ${noun}` : `${length} ${noun}s`
 }

@@ -1,25 +1,21 @@
 // Finds the checks that cover a file.
-import { existsSync, readFileSync } from 'node:fs'
-import { join, posix } from 'node:path'
 import { filesOf } from './change.mjs'
+import { Imports } from './imports.mjs'
 import { PATHS } from './paths.mjs'
 import { CHECKS } from './table.mjs'
 
 /** @typedef {import('./table.mjs').Check} Check */
 
 export class Coverage {
-  #root
   #checks
-  /** @type {Map<string, string[]>} */
-  #imports = new Map()
 
   /** @param {string} root */
   constructor(root) {
-    this.#root = root
+    const imports = new Imports(root)
     const programs = filesOf(root).filter(matcherOf(['test/', 'campaigns/']))
     this.#checks = CHECKS.toSorted((a, b) => a.seconds - b.seconds).map((check) => {
       const isListed = matcherOf(PATHS[check.name] ?? [])
-      return { check, isListed, helpers: this.#withImports(programs.filter(isListed)) }
+      return { check, isListed, helpers: imports.withHelpers(programs.filter(isListed)) }
     })
   }
 
@@ -35,31 +31,6 @@ export class Coverage {
       if (covered.length > 0) found.set(check, covered)
     }
     return found
-  }
-
-  /** @param {readonly string[]} files */
-  #withImports(files) {
-    const reached = new Set(files)
-    // Iterating over a set also visits what is added meanwhile.
-    for (const file of reached) for (const imported of this.#importsOf(file)) reached.add(imported)
-    return reached
-  }
-
-  /**
-   * Leaves out `src`, where one import leads to nearly every file.
-   *
-   * @param {string} file
-   */
-  #importsOf(file) {
-    const known = this.#imports.get(file)
-    if (known !== undefined) return known
-    const path = join(this.#root, file)
-    const text = /\.(ts|mjs)$/.test(file) && existsSync(path) ? readFileSync(path, 'utf8') : ''
-    const imports = [...text.matchAll(/(?:from |import[ (]|new URL\()'(\.\.?\/[^']+)'/g)]
-      .map(([, specifier = '']) => posix.join(posix.dirname(file), specifier))
-      .filter((imported) => !/^(src|dist)\//.test(imported))
-    this.#imports.set(file, imports)
-    return imports
   }
 }
 

@@ -3,6 +3,8 @@ import { parseArgs } from 'node:util'
 import {
   coverChange,
   describeOrder,
+  gateOrderOf,
+  marked,
   namesOf,
   OPTIONS,
   OPTIONS_HELP,
@@ -15,7 +17,7 @@ import { CHECKS } from './table.mjs'
 
 const USAGE = `Usage: bash .ci/run [options] [PATH...]
 
-Runs the checks that every commit needs, then those that cover the change, then one of ${SHARES.length} shares of the others.
+Runs the checks that every commit needs, those that cover the change, the simulator's, and one of ${SHARES.length} shares of the others.
 It skips and names those that do not fit into ${GATE_SECONDS / 60} minutes.
 ${OPTIONS_HELP}
   --share N     run this share instead of the commit's`
@@ -36,15 +38,16 @@ function planGate() {
   const shared = SHARES[share - 1]
   if (shared === undefined) throw new Error(`--share must be a number from 1 to ${SHARES.length}`)
   const { change, covering, lines } = coverChange(values.base, positionals, process.cwd())
-  const always = CHECKS.filter(({ gate }) => gate === 'always')
-  const checks = [...new Set([...always, ...covering, ...shared])]
+  const checks = gateOrderOf(covering, share)
+  const left = CHECKS.filter((it) => !checks.includes(it))
   const sameChange = change.base === undefined ? positionals : ['--base', change.base]
   const text = [
-    `always: ${namesOf(always)}`,
+    `always: ${namesOf(marked('always'))}`,
+    `if there is time: ${namesOf(marked('if time'))}`,
     ...lines,
     `share ${share} of ${SHARES.length}: ${namesOf(shared)}`,
     `to repeat: bash .ci/run ${['--share', share, ...sameChange].join(' ')}`,
-    `left to other shares and to npm run campaign -- all: ${namesOf(CHECKS.filter((it) => !checks.includes(it)))}`,
+    `left to other shares and to npm run campaign -- all: ${namesOf(left)}`,
     describeOrder(checks),
     `the gate skips what does not fit into ${GATE_SECONDS / 60} min`,
   ].join('\n')

@@ -53,7 +53,9 @@ export const PATHS = {
   ],
   'released-interfaces': ['test/recorded/releases/', 'src/', 'protos/', 'CHANGELOG.md', ...BUILD],
   verify: [
-    ...['ts', 'mjs', 'cjs', 'js', 'json', 'md', 'yaml', 'yml', 'css', 'html'].map((type) => `**/*.${type}`),
+    ...['ts', 'tsx', 'mts', 'mjs', 'cjs', 'js', 'json', 'md', 'yaml', 'yml', 'css', 'html'].map(
+      (type) => `**/*.${type}`,
+    ),
     '.prettierignore',
   ],
   sim: [
@@ -258,7 +260,9 @@ export const PATHS = {
     'src/client/renewing-runtime.ts',
     'src/outbound/',
   ],
+  // Of these, only the files that a mutant or its catcher depends on select it; see parts.mjs.
   mutants: [
+    ...['test/', ...NO_SUITES],
     'src/api/queue/',
     'src/api/balsa/locks/',
     'campaigns/mutants/',

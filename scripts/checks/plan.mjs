@@ -4,6 +4,7 @@ import { hashOfSources } from '../lib/setup.mjs'
 import { findChange, git } from './change.mjs'
 import { Coverage } from './coverage.mjs'
 import { ROOT } from './needs.mjs'
+import { mutantsOf } from './parts.mjs'
 import { CHECKS, NAME_WIDTH, secondsOf, sharesOf } from './table.mjs'
 
 /** @typedef {import('./table.mjs').Check} Check */
@@ -33,17 +34,57 @@ Options:
 export function coverChange(base, paths, cwd) {
   const ciBase = process.env.CHECK_BASE
   const change = findChange(ROOT, { base, ciBase, paths: paths.map((path) => resolve(cwd, path)) })
-  const found = new Coverage(ROOT).checksFor(change.files)
+  const candidates = new Coverage(ROOT).checksFor(change.files)
+  /** @type {Map<Check, string[]>} */
+  const found = new Map()
+  for (const [check, files] of candidates) {
+    const [narrowed] = check.name === 'mutants' ? mutantsOf(files) : [check]
+    if (narrowed !== undefined && check.gate !== 'never') found.set(narrowed, files)
+  }
   const lines = [change.description]
-  for (const [{ name, seconds }, [first, ...others]] of found) {
+  for (const [{ name, seconds, part }, [first, ...others]] of found) {
     const minutes = String(Math.ceil(seconds / 60)).padStart(2)
     const more = others.length > 0 ? ` and ${others.length} more` : ''
-    lines.push(`  ${name.padEnd(NAME_WIDTH)} ${minutes} min  covers ${first}${more}`)
+    lines.push(`  ${name.padEnd(NAME_WIDTH)} ${part ?? `${minutes} min  covers ${first}${more}`}`)
   }
   const covered = new Set([...found.values()].flat())
   for (const file of change.files)
     if (!covered.has(file)) lines.push(`  no check covers ${file}; see scripts/checks/paths.mjs`)
   return { change, covering: [...found.keys()], lines }
+}
+
+/**
+ * The gate's checks, the most important first, because it skips those that no longer fit.
+ *
+ * @param {readonly Check[]} covering
+ * @param {number} share
+ */
+export function gateOrderOf(covering, share) {
+  const simulations = marked('if time')
+  // A slow machine has time for only some, so they take turns at going first.
+  simulations.push(...simulations.splice(0, share % simulations.length))
+  return onceEach([
+    ...marked('always'),
+    ...simulations.filter((check) => covering.includes(check)),
+    ...covering.filter(({ gate }) => gate !== 'change, last'),
+    ...simulations,
+    ...covering,
+    ...(SHARES[share - 1] ?? []),
+  ])
+}
+
+/** @param {import('./table.mjs').Gate} gate */
+export function marked(gate) {
+  return CHECKS.filter((check) => check.gate === gate)
+}
+
+/**
+ * Keeps each check in its first place. A whole check replaces an earlier part of it.
+ *
+ * @param {readonly Check[]} checks
+ */
+export function onceEach(checks) {
+  return [...new Map(checks.map((check) => [check.name, check])).values()]
 }
 
 /** Uses the commit's tree, which a rebase or a merge that changes no file leaves as it is. */
@@ -55,7 +96,11 @@ export function shareOfCommit() {
 /** @param {readonly Check[]} checks */
 export function describeOrder(checks) {
   if (checks.length === 0) return 'nothing to run'
-  return `to run, in about ${Math.ceil(secondsOf(checks) / 60)} min on two cores: ${namesOf(checks)}`
+  const whole = checks.filter(({ part }) => part === undefined)
+  const parts = checks.flatMap(({ part }) => part ?? [])
+  const time = whole.length > 0 ? [`in about ${Math.ceil(secondsOf(whole) / 60)} min on two cores`] : []
+  const more = parts.length > 0 ? [whole.length > 0 ? `plus ${parts.join(', ')}` : 'each in part'] : []
+  return `${['to run', ...time, ...more].join(', ')}: ${namesOf(checks)}`
 }
 
 /** @param {readonly Check[]} checks */

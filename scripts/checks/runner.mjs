@@ -1,12 +1,12 @@
 // Runs the checks of the gate or of `npm run check`, one at a time, within a time limit.
 import { git } from './change.mjs'
 import { nodeVersions, provide, provideNode, ROOT } from './needs.mjs'
-import { countsOf, runStep, skippedOutcome } from './step.mjs'
+import { countsOf, hasTimedOut, runStep, skippedOutcome } from './step.mjs'
 import { NAME_WIDTH, secondsOf, timeoutOf } from './table.mjs'
 
 /** @typedef {import('./table.mjs').Check} Check */
 /** @typedef {import('./step.mjs').Outcome} Outcome */
-/** @typedef {{ checks: readonly Check[], text: string }} Plan */
+/** @typedef {{ checks: readonly Check[], text: string, usesCallersNode?: boolean }} Plan */
 
 /** Leaves a check that hangs two minutes to stop before the gate has taken 50. */
 export const GATE_SECONDS = 48 * 60
@@ -16,6 +16,9 @@ const SEED = '1'
 
 /** A check starts only if it has time to take this much longer than expected. */
 const MARGIN = { factor: 1.2, seconds: 120 }
+
+/** How the simulator reports a seed that fails or hangs, as soon as it does. */
+const VIOLATION = /^seed \d+: /
 
 /** Tests replace these. */
 export const MACHINE = {
@@ -34,9 +37,9 @@ export const MACHINE = {
  * @param {number} deadline in seconds since this process started
  * @returns {Promise<number>} the exit code
  */
-export async function runChecks({ checks, text }, deadline, machine = MACHINE) {
+export async function runChecks({ checks, text, usesCallersNode }, deadline, machine = MACHINE) {
   const { image } = nodeVersions()
-  const imageEnv = machine.provideNode(image)
+  const imageEnv = usesCallersNode ? process.env : machine.provideNode(image)
   /** @type {Map<string, Outcome>} */
   const outcomes = new Map()
   if (imageEnv === undefined)
@@ -68,14 +71,10 @@ async function runCheck(check, { nodeEnv, expected, deadline }, machine) {
   const latestStart = isRequired ? deadline : deadline - MARGIN.factor * expected - MARGIN.seconds
   const secondsLeft = () => Math.max(0, Math.ceil(deadline - machine.uptime()))
   if (machine.uptime() < latestStart) {
-    const command = check.command.replace('SEED', SEED)
-    machine.print(`\n==== ${check.name}: ${command}`)
+    machine.print(`\n==== ${check.name}: ${commandOf(check)}`)
     const env = machine.provide(check.needs, nodeEnv, latestStart)
     // Installing can take minutes.
-    if (machine.uptime() < latestStart) {
-      const limitSeconds = Math.min(timeoutOf(check), secondsLeft())
-      return machine.runStep(command, { env, limitSeconds, onLine: machine.print })
-    }
+    if (machine.uptime() < latestStart) return runWithin(secondsLeft(), check, env, machine)
   }
   const reason = `it takes about ${expected} s, and might not end in the ${secondsLeft()} s left. Run: npm run check -- --only ${check.name}`
   if (!isRequired) return skippedOutcome(reason)
@@ -83,14 +82,47 @@ async function runCheck(check, { nodeEnv, expected, deadline }, machine) {
 }
 
 /**
+ * Simulations fill the gate's last minutes, so a busy machine can push one past the deadline. That is no fault of the
+ * commit, and counts as a skip unless a seed has failed.
+ *
+ * @param {number} secondsLeft
+ * @param {Check} check
+ * @param {NodeJS.ProcessEnv} env
+ * @param {typeof MACHINE} machine
+ */
+async function runWithin(secondsLeft, check, env, machine) {
+  let mayBeCut = check.gate === 'if time' && secondsLeft < timeoutOf(check)
+  const outcome = await machine.runStep(commandOf(check), {
+    env,
+    limitSeconds: Math.min(timeoutOf(check), secondsLeft),
+    onLine(line) {
+      if (VIOLATION.test(line)) mayBeCut = false
+      machine.print(line)
+    },
+  })
+  if (!mayBeCut || !hasTimedOut(outcome)) return outcome
+  const reason = `time ran out before its last seed. Run: npm run check -- --only ${check.name}`
+  return { ...skippedOutcome(reason), seconds: outcome.seconds }
+}
+
+/** @param {Check} check */
+export function commandOf({ command, part }) {
+  // A part has no seed, but its files can have any name.
+  return part === undefined ? command.replace('SEED', SEED) : command
+}
+
+/**
  * How many times longer than the table says the checks have taken so far; at least 1. One that failed or passed
- * nothing may have hung or ended early, so it does not count.
+ * nothing may have hung or ended early, so it does not count. Nor does a part of a check.
  *
  * @param {readonly Check[]} checks
  * @param {ReadonlyMap<string, Outcome>} outcomes
  */
 function slowdownOf(checks, outcomes) {
-  const complete = new Map([...outcomes].filter(([, { passed, failed }]) => passed > 0 && failed === 0))
+  const parts = checks.filter(({ part }) => part !== undefined).map(({ name }) => name)
+  const complete = new Map(
+    [...outcomes].filter(([name, { passed, failed }]) => passed > 0 && failed === 0 && !parts.includes(name)),
+  )
   const typical = secondsOf(checks.filter(({ name }) => complete.has(name)))
   return typical === 0 ? 1 : Math.max(1, secondsOf([...complete.values()]) / typical)
 }

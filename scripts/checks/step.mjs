@@ -20,6 +20,8 @@ const GRACE_MS = 60_000
 /** The number of lines that stand for a failure that has no line of its own. */
 const TAIL_LINES = 12
 
+const TIMED_OUT = 'failed: timed out after'
+
 const SIGNALS = /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP'])
 
 /**
@@ -27,13 +29,13 @@ const SIGNALS = /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP'])
  * If this process is told to stop, it stops the command and exits.
  *
  * @param {string} command
- * @param {{ env: NodeJS.ProcessEnv, limitSeconds: number, onLine: (line: string) => void }} options
+ * @param {{ cwd?: string, env: NodeJS.ProcessEnv, limitSeconds: number, onLine: (line: string) => void }} options
  * @returns {Promise<Outcome>}
  */
-export async function runStep(command, { env, limitSeconds, onLine }) {
+export async function runStep(command, { cwd = ROOT, env, limitSeconds, onLine }) {
   const startedAt = performance.now()
   const child = spawn('bash', ['-c', `exec 2>&1; ${command}`], {
-    cwd: ROOT,
+    cwd,
     env,
     // A process group of its own, so that everything that it starts can be stopped.
     detached: true,
@@ -60,7 +62,7 @@ export async function runStep(command, { env, limitSeconds, onLine }) {
   clearTimeout(timer)
   for (const signal of SIGNALS) process.off(signal, stop)
   if (stoppedBy !== undefined && stoppedBy !== 'timeout') process.exit(128 + constants.signals[stoppedBy])
-  if (stoppedBy === 'timeout') lines.push(`failed: timed out after ${limitSeconds} s`)
+  if (stoppedBy === 'timeout') lines.push(`${TIMED_OUT} ${limitSeconds} s`)
   const seconds = Math.round((performance.now() - startedAt) / 1000)
   return { ...outcomeOf(lines, code === 0 && stoppedBy === undefined), seconds }
 }
@@ -98,6 +100,11 @@ export function outcomeOf(lines, hasSucceeded) {
  */
 export function skippedOutcome(reason) {
   return { passed: 0, failed: 0, skipped: 1, seconds: 0, failures: [], skips: [reason] }
+}
+
+/** @param {Outcome} outcome */
+export function hasTimedOut({ failures }) {
+  return failures.some((line) => line.startsWith(TIMED_OUT))
 }
 
 /** @param {readonly Outcome[]} outcomes */

@@ -4,16 +4,28 @@
 /**
  * @typedef {object} Check
  * @property {string} name
- * @property {number} seconds its typical duration on two cores, not counting what it installs
+ * @property {number} seconds its typical duration on two cores, not counting what it installs; durations.mjs updates it
  * @property {string} summary what it looks for
  * @property {string} command a shell command, in which SEED stands for a number
  * @property {import('./needs.mjs').Need[]} needs
- * @property {'always' | 'share' | 'change'} gate whether every gate runs it, one share does, or neither. Any gate
- *   runs it for a change that it covers.
+ * @property {Gate} gate
  * @property {boolean} usesOwnNode whether the result is the same whichever Node.js starts it
  * @property {boolean} readsShared whether it skips parts without test data from outside this repository
  * @property {boolean} needsCommit whether it refuses a tree with uncommitted changes
  * @property {boolean} isCampaign whether `campaigns` has a program of this name
+ * @property {string} [part] what it was narrowed to for a change, in which case `seconds` is only an upper bound
+ */
+
+/**
+ * When the gate runs a check:
+ * - `always`: for every commit, and it fails if there is no time.
+ * - `if time`: for every commit, if there is time. These are the simulator's, which find the most bugs.
+ * - `share`: for a change that it covers, and in one share.
+ * - `change`: for a change that it covers.
+ * - `change, last`: the same, but after all of the simulator's.
+ * - `never`: it is left to the full run.
+ *
+ * @typedef {'always' | 'if time' | 'share' | 'change' | 'change, last' | 'never'} Gate
  */
 
 /** @typedef {Partial<Pick<Check, 'needs' | 'gate' | 'usesOwnNode' | 'readsShared' | 'needsCommit'>>} Traits */
@@ -31,7 +43,10 @@ function campaign(args) {
 }
 
 /** @type {Traits} */
-const KUBERNETES = { usesOwnNode: true }
+const SIMULATOR = { gate: 'if time' }
+
+/** @type {Traits} */
+const KUBERNETES = { gate: 'change, last', usesOwnNode: true }
 
 /** @type {readonly Check[]} */
 // prettier-ignore
@@ -41,11 +56,11 @@ export const CHECKS = [
   check('released-interfaces', 45, "changes to a release's interfaces", 'npm test -- test/recorded/releases/ --timeout 300', { gate: 'always' }),
   check('verify', 240, 'errors of types, lint, formatting and imports', 'npm run --silent verify', { gate: 'always', usesOwnNode: true }),
   check('sim', 170, 'bugs between features in simulated clusters', campaign('sim --from SEED --seeds 200'), { gate: 'always' }),
-  check('sim-core', 135, 'Raft and linearizability bugs in longer runs', campaign('sim --core --from SEED --seeds 300 --rate 8')),
-  check('sim-self-repair', 145, "the same with lost disks and an operator's mistakes", campaign('sim --self-repair --from SEED --seeds 200 --rate 4')),
-  check('sim-leases', 80, 'the same with leases and locks', campaign('sim --core --from SEED --seeds 60 --rate 8 --lease-holders 2 --lock-takers 3')),
-  check('sim-recovery', 80, 'the same with archives, standbys and restores', campaign('sim --recovery --from SEED --seeds 300')),
-  check('sim-lagging-leader', 60, 'the same when a lagging node takes over', campaign('sim --recovery --from SEED --seeds 100 --nodes 3 --faults lagging-successor')),
+  check('sim-core', 135, 'Raft and linearizability bugs in longer runs', campaign('sim --core --from SEED --seeds 300 --rate 8'), SIMULATOR),
+  check('sim-self-repair', 145, "the same with lost disks and an operator's mistakes", campaign('sim --self-repair --from SEED --seeds 200 --rate 4'), SIMULATOR),
+  check('sim-leases', 80, 'the same with leases and locks', campaign('sim --core --from SEED --seeds 60 --rate 8 --lease-holders 2 --lock-takers 3'), SIMULATOR),
+  check('sim-recovery', 80, 'the same with archives, standbys and restores', campaign('sim --recovery --from SEED --seeds 300'), SIMULATOR),
+  check('sim-lagging-leader', 60, 'the same when a lagging node takes over', campaign('sim --recovery --from SEED --seeds 100 --nodes 3 --faults lagging-successor'), SIMULATOR),
   check('spec', 300, 'flaws in the protocol, and code that departs from it', campaign('spec --seed SEED'), { needs: ['spin'], usesOwnNode: true }),
   check('long-clusters', 540, 'bugs in long-running clusters', 'npm test -- test/cluster/long', { needs: ['strace'] }),
   check('soak', 90, 'lost or duplicated writes under kill -9', campaign('soak --seed SEED --kills 100')),
@@ -55,7 +70,7 @@ export const CHECKS = [
   check('maelstrom', 50, 'wrong results on a Maelstrom-style network', campaign('maelstrom --seed SEED --nemesis partition --time-limit 40')),
   check('maelstrom-transactions', 50, 'the same for transactions', campaign('maelstrom --seed SEED -w txn-list-append --nemesis partition --time-limit 40')),
   check('power-cuts', 300, 'writes that a power cut loses on ext4', campaign('power-cuts --seed SEED'), { needs: ['strace'] }),
-  check('power-cuts-xfs', 300, 'the same on XFS', campaign('power-cuts --seed SEED --fs xfs'), { needs: ['strace', 'xfsprogs'] }),
+  check('power-cuts-xfs', 300, 'the same on XFS', campaign('power-cuts --seed SEED --fs xfs'), { gate: 'never', needs: ['strace', 'xfsprogs'] }),
   check('disk-faults', 210, 'mishandled write errors', campaign('disk-faults'), { needs: ['strace'] }),
   check('disk-space', 80, 'space that is never reclaimed', campaign('disk-space --seed SEED')),
   check('damage', 25, 'undetected file corruption', campaign('damage --seed SEED')),
@@ -78,12 +93,12 @@ export const CHECKS = [
   check('compat', 560, 'incompatibilities with other software', campaign('compat'), { needs: ['postgresql', 'nginx', 'haproxy', 'caddy', 'prometheus', 'strace'], readsShared: true }),
   check('etcd-suites', 1200, "failures in etcd's and Kubernetes' own tests", campaign('compat etcdctl etcd kubernetes'), { gate: 'change', needs: ['go', 'etcd'] }),
   check('browser', 80, 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
-  check('packages', 205, 'packages and examples that fail once installed', 'npm test -- test/packages examples/ --timeout 400'),
+  check('packages', 205, 'packages and examples that fail once installed', 'npm test -- test/packages examples/ --timeout 400', { gate: 'change, last' }),
   check('example-effects', 180, 'examples that repeat or lose work after a fault', 'npm test -- test/example-effects --timeout 900', { gate: 'change' }),
   check('released-examples', 360, "changes in what the last release's examples do", campaign('released-examples'), { gate: 'change' }),
   check('site', 240, 'broken links, search and layout on the website', 'npm test -- test/site --timeout 900', { gate: 'change', needs: ['chromium'], usesOwnNode: true }),
-  check('release', 900, 'executables and packages that fail once downloaded', campaign('release'), { gate: 'change', needs: ['qemu', 'systemd', 'lintian'], usesOwnNode: true, needsCommit: true }),
-  check('docker', 600, 'bugs in the image and the Compose files', 'bash .ci/docker', { usesOwnNode: true }),
+  check('release', 900, 'executables and packages that fail once downloaded', campaign('release'), { gate: 'change, last', needs: ['qemu', 'systemd', 'lintian'], usesOwnNode: true, needsCommit: true }),
+  check('docker', 600, 'bugs in the image and the Compose files', 'bash .ci/docker', { gate: 'change, last', usesOwnNode: true }),
   check('kubernetes', 625, 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,upgrade,lose-majority'), KUBERNETES),
   check('kubernetes-rollouts', 490, 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), KUBERNETES),
   check('kubernetes-restores', 910, 'clusters that an interrupted restore splits', campaign('kubernetes --only restore,recover,install-restore'), KUBERNETES),
@@ -125,7 +140,8 @@ export function findCheck(name) {
 export function parseChecks(names) {
   return names.split(',').map((name) => {
     const found = findCheck(name)
-    if (found === undefined) throw new Error(`There is no check "${name}"; --help lists them.`)
+    if (found === undefined)
+      throw new Error(`There is no check "${name}"; npm run check -- --help lists them.`)
     return found
   })
 }
@@ -150,8 +166,8 @@ export function nightlyExclusions() {
   return `--skip ${namesOf(inLab)} --allow-skips ${namesOf(withShared)}`
 }
 
-/** The time for one share, in seconds. With the checks that always run and the installations, a gate has 45 minutes. */
-export const SHARE_SECONDS = 1075
+/** The time for one share, in seconds. A longer check gets a share to itself. */
+export const SHARE_SECONDS = 575
 
 /**
  * Divides the rotating checks into as few shares as fit, of about equal duration.

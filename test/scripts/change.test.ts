@@ -95,6 +95,14 @@ describe('the current change', () => {
     assert.throws(() => changeOf(tree, { base: 'HEAD' }), /needs a git repository/)
   })
 
+  it('accepts the path of a file that a commit has deleted', () => {
+    const { root } = freshClone()
+    commit(root, 'short-lived')
+    rmSync(join(root, 'short-lived'))
+    commit(root)
+    assert.deepEqual(findChange(root, { paths: [join(root, 'short-lived')] }).files, ['short-lived'])
+  })
+
   it('refuses a base or a path that does not exist, and both together', () => {
     const { root } = freshClone()
     for (const base of ['mian', '', '--octopus'])

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { STEPS } from '../../campaigns/kubernetes/steps.ts'
@@ -34,8 +34,10 @@ describe('the table of checks', () => {
     const shares = sharesOf(CHECKS)
     const names = (checks: typeof CHECKS): string[] => checks.map(({ name }) => name).sort()
     assert.deepEqual(names(shares.flat()), names(CHECKS.filter(({ gate }) => gate === 'share')))
-    for (const share of shares) assert.ok(secondsOf(share) <= SHARE_SECONDS)
-    assert.ok(secondsOf(CHECKS.filter(({ gate }) => gate === 'always')) + SHARE_SECONDS <= 0.8 * 45 * 60)
+    for (const share of shares.filter(({ length }) => length > 1))
+      assert.ok(secondsOf(share) <= SHARE_SECONDS)
+    const everyCommit = CHECKS.filter(({ gate }) => gate === 'always' || gate === 'if time')
+    assert.ok(secondsOf(everyCommit) + SHARE_SECONDS <= 0.8 * 45 * 60)
   })
 
   // UPDATE_GOLDEN=1 npm test -- test/scripts/checks writes the table; `npm run fix` aligns it.
@@ -146,6 +148,40 @@ describe('the report of a full run', () => {
     const allowed = { isSkipAllowed: true }
     const results = [{}, { ...skip, ...allowed }, undefined, skip, { failed: 1, ...allowed }]
     assert.deepEqual(results.map(reportOf).map(hasPassed), [true, true, false, false, false])
+  })
+
+  it('gives the table the durations of the checks that passed in full, on committed code', () => {
+    const root = temporaryDirectory()
+    cpSync(join(ROOT, 'scripts'), join(root, 'scripts'), { recursive: true })
+    const update = (...args: string[]) =>
+      spawnSync(process.execPath, ['scripts/checks/durations.mjs', '--dir', '.', ...args], {
+        cwd: root,
+        encoding: 'utf8',
+      })
+    const missing = update()
+    assert.match(missing.stderr, /^there is no report/)
+    assert.equal(missing.status, 2)
+
+    const entryOf = (name: string, result?: Parameters<typeof reportOf>[0]): Entry => ({
+      ...reportOf(result).entries[0]!,
+      name,
+      command: findCheck(name)!.command.replace('SEED', '7'),
+    })
+    const entries = [
+      entryOf('sim', { seconds: 1998 }),
+      entryOf('sim', { seconds: 100 }),
+      entryOf('test', { failed: 1 }),
+      entryOf('slow', { skipped: 1, isSkipAllowed: true }),
+      entryOf('verify', { commit: 'abcd1234-dirty' }),
+      entryOf('spec'),
+      { ...entryOf('soak', {}), command: 'an earlier command' },
+    ]
+    writeReport(root, { startedAt: 'today', seed: 7, entries })
+    const { status, stdout, stderr } = update('--slowdown', '2')
+    assert.equal(status, 0, stderr)
+    assert.match(stdout, /^not measured: test, slow, /m)
+    const file = 'scripts/checks/table.mjs'
+    assert.equal(readFileSync(join(root, file), 'utf8'), read(file).replace(/'sim', \d+/, "'sim', 999"))
   })
 
   it('says in its title that checks were left out', () => {

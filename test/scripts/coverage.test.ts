@@ -5,6 +5,7 @@ import { SourceLocator } from '../../campaigns/mutants/source-locator.ts'
 import { MUTANTS } from '../../campaigns/mutants/table.ts'
 import { filesOf, git } from '../../scripts/checks/change.mjs'
 import { Coverage, matcherOf } from '../../scripts/checks/coverage.mjs'
+import { isCode } from '../../scripts/checks/imports.mjs'
 import { ROOT } from '../../scripts/checks/needs.mjs'
 import { PATHS } from '../../scripts/checks/paths.mjs'
 import { CHECKS } from '../../scripts/checks/table.mjs'
@@ -17,7 +18,17 @@ const TRACKED = git(ROOT, ['ls-files', '-z'])?.split('\0').filter(Boolean) ?? FI
 const GENERAL = ['test', 'slow', 'released-interfaces', 'verify']
 
 const coverage = new Coverage(ROOT)
-const namesFor = (file: string): string[] => [...coverage.checksFor([file]).keys()].map(({ name }) => name)
+const known = new Map<string, string[]>()
+
+function namesFor(file: string): string[] {
+  if (!known.has(file))
+    known.set(
+      file,
+      [...coverage.checksFor([file]).keys()].map(({ name }) => name),
+    )
+  return [...known.get(file)!]
+}
+
 const hasOnly = (names: string[]) => (file: string) => namesFor(file).every((name) => names.includes(name))
 
 function assertNone(problems: readonly string[]): void {
@@ -70,6 +81,15 @@ describe('the paths of the checks', () => {
     assertNone(TRACKED.filter((file) => hasOnly(lintSettings.includes(file) ? [] : ['verify'])(file)))
   })
 
+  it('have all code verified', () => {
+    assertNone(TRACKED.filter((file) => isCode(file) && !namesFor(file).includes('verify')))
+  })
+
+  it('select the mutants campaign for every test that catches a mutant', () => {
+    const catchers = MUTANTS.flatMap(({ caughtBy }) => (caughtBy.kind === 'tests' ? caughtBy.files : []))
+    assertNone(catchers.filter((file) => !namesFor(file).includes('mutants')))
+  })
+
   it('cover every file of the product with a check that was chosen for it', () => {
     assertNone(TRACKED.filter(matcherOf(['src/', 'protos/', 'deploy/', 'docker/'])).filter(hasOnly(GENERAL)))
   })
@@ -109,7 +129,7 @@ describe('the paths of the checks', () => {
     ['src/raft/README.md', 'site', 'spec'],
     ['test/docker/new.test.ts', 'docker', 'test'],
     // No pattern of the campaign matches this; it is imported.
-    ['test/raft/support/seeded-run.ts', 'mutants', 'browser'],
+    ['campaigns/sim/scenario.ts', 'mutants', 'browser'],
   ] as const) {
     it(`select ${wanted} for ${file}, but not ${unwanted}`, () => {
       assert.deepEqual(
