@@ -6,10 +6,12 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
+import { BalsaClient } from '../../src/client/client.ts'
 import { type ChaosResult, type ChaosTarget, LocalTarget } from '../../src/tools/chaos/index.ts'
 import { checkEvents, parseHistory } from '../../src/tools/check/index.ts'
 import { fakeWorld } from '../cli/support/fake-context.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { until } from '../support/until.ts'
 
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 const NODE = process.env.BALSA_NODE ?? process.execPath
@@ -147,8 +149,14 @@ describe('balsa chaos on local processes', () => {
     await target.kill('n3')
     await target.kill('n3')
     await target.start('n3')
-    await target.cut('n1', 'n2')
+    await using client = new BalsaClient({ endpoints: [...target.endpoints.values()] })
+    const hasLeader = async () => (await client.status()).nodes.some(({ role }) => role === 'leader')
+    await until('a leader', hasLeader)
+    for (const from of target.nodes)
+      for (const to of target.nodes.filter((id) => id !== from)) await target.cut(from, to)
+    await until('the leader to step down', async () => !(await hasLeader()))
     await target.heal()
+    await until('a new leader', hasLeader)
     await assert.rejects(target.fillDisk('n1'), /cannot fill/)
     await assert.rejects(target.kill('n9'), /there is no node n9/)
   })

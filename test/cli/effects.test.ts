@@ -80,7 +80,9 @@ describe('a command that may not do what was meant', () => {
     )
     const backUp = (list: string) => run('backup --encrypt-to', list, join(temporaryDirectory(), 'file'))
     assert.match((await backUp(keys.join())).errors, /no post-quantum protection/)
-    assert.doesNotMatch((await backUp(keys[1]!)).errors, /warning/)
+    const { exitCode, errors } = await backUp(keys[1]!)
+    assert.equal(exitCode, 0, errors)
+    assert.doesNotMatch(errors, /warning/)
   })
 
   it('refuses a file named like a subcommand on a terminal, and warns a script', async () => {

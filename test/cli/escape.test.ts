@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
-import { balsa, balsaIn, realWorld } from './support/balsa.ts'
+import { balsa, balsaIn, balsaOk, realWorld } from './support/balsa.ts'
 
 const TEXT = 'é\u001b[31m\u009b\u007f\u202e\r\n\t.'
 const ESCAPED = 'é\\u001b[31m\\u009b\\u007f\\u202e\\r\\n\\t.'
@@ -20,8 +20,8 @@ describe('control characters', () => {
       [`b/${TEXT}`, 'taken'],
       ['binary', Uint8Array.of(0x9b, 0xff)],
     ])
-    await balsa(...at, 'role', 'add', 'reader')
-    await balsa(...at, 'role', 'grant', 'reader', 'read', KEY)
+    await balsaOk(...at, 'role', 'add', 'reader')
+    await balsaOk(...at, 'role', 'grant', 'reader', 'read', KEY)
   })
   after(() => cluster[Symbol.asyncDispose]())
 

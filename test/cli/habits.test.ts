@@ -143,8 +143,11 @@ describe('with a node', () => {
   })
 
   it('keeps internal names out of errors', async () => {
-    assert.doesNotMatch((await run('put a 1 a 2')).errors, /putMany/)
-    assert.doesNotMatch((await run('user delete nobody')).errors, /changeRights/)
+    for (const line of ['put a 1 a 2', 'user delete nobody']) {
+      const { exitCode, errors } = await run(line)
+      assert.equal(exitCode, 2, errors)
+      assert.doesNotMatch(errors, /putMany|changeRights/)
+    }
     assert.equal(
       (await run('lock l -- ./missing')).errors,
       'balsa: cannot run ./missing: command not found\n',

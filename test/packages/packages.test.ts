@@ -292,7 +292,7 @@ describe('the packages', { skip: SKIP }, () => {
         const tsc = join('node_modules', compiler, 'bin/tsc')
         const args = ['--noEmit', ...strict, ...settings.split(' '), 'typed.mts', 'typed.cts', 'older.cts']
         const { stdout } = await execute(process.execPath, [tsc, ...args], { cwd: both }).catch(
-          (error: { stdout: string }) => error,
+          (error: Error & { stdout: string }) => assert.fail(`${error.message}\n${error.stdout}`),
         )
         assert.equal(stdout, '')
       })

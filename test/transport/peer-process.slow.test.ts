@@ -5,6 +5,7 @@ import { type AddressInfo, createServer } from 'node:net'
 import { createInterface } from 'node:readline'
 import type { Readable, Writable } from 'node:stream'
 import { afterEach, beforeEach, describe, it } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
 import { grpcLab, type GrpcLab } from '../conformance/transport-grpc-lab.ts'
@@ -31,8 +32,8 @@ describe('the gRPC transport between processes', () => {
   })
 
   /** Starts a node as a process and waits until it is listening behind its proxy. */
-  async function spawnPeer(id: string, ...peers: string[]): Promise<PeerProcess> {
-    const child = spawn(process.execPath, [...RUN_TYPESCRIPT, SCRIPT, id, ...peers], {
+  async function spawnPeer(id: string, peers: string[], electionMs = 300): Promise<PeerProcess> {
+    const child = spawn(process.execPath, [...RUN_TYPESCRIPT, SCRIPT, `${electionMs}`, id, ...peers], {
       stdio: ['pipe', 'pipe', 'inherit'],
     })
     children.add(child)
@@ -46,12 +47,12 @@ describe('the gRPC transport between processes', () => {
 
   it('reconnects to a process that was killed, and to one that was paused', async () => {
     const n1 = await lab.start('n1')
-    const first = await spawnPeer('n2', 'n1', lab.front('n1').address)
+    const first = await spawnPeer('n2', ['n1', lab.front('n1').address])
     await lab.until('they are connected', () => n1.heard.isConnected('n2'))
     first.child.kill('SIGKILL')
     await lab.until('it is missed', () => !n1.heard.isConnected('n2'))
 
-    const second = await spawnPeer('n2', 'n1', lab.front('n1').address)
+    const second = await spawnPeer('n2', ['n1', lab.front('n1').address])
     await lab.until('they are connected again', () => n1.heard.isConnected('n2'))
     second.child.kill('SIGSTOP')
     await lab.until('it is missed again', () => !n1.heard.isConnected('n2'))
@@ -74,18 +75,23 @@ describe('the gRPC transport between processes', () => {
   })
 
   it('stays connected if a process is paused for less than the timeout', async () => {
-    const n1 = await lab.start('n1', { electionMs: 60_000 })
-    const n2 = await spawnPeer('n2', 'n1', lab.front('n1').address)
+    const electionMs = 10_000
+    const n1 = await lab.start('n1', { electionMs })
+    const n2 = await spawnPeer('n2', ['n1', lab.front('n1').address], electionMs)
     await lab.until(
       'they are connected',
       () => n1.heard.isConnected('n2') && n2.lines.includes('connected n1'),
     )
+    const events = [...n1.heard.events]
     n2.child.kill('SIGSTOP')
     n1.transport.send([heartbeat('n1', 'n2', 1)])
+    // Long enough to miss a keepalive, of which there are ten per timeout.
+    await sleep(0.15 * electionMs)
+    assert.equal(n1.heard.messages.length, 0, 'it is paused')
     n2.child.kill('SIGCONT')
     await lab.until('it answers', () => n1.heard.messages.length > 0)
     assert.deepEqual(n1.heard.messages, [heartbeat('n2', 'n1', 1)])
-    assert.equal(n1.heard.events.at(-1), 'connected n2')
+    assert.deepEqual(n1.heard.events, events, 'it has not reconnected')
   })
 
   it('leaves nothing open that would keep a closed process alive', async (t) => {
@@ -95,7 +101,7 @@ describe('the gRPC transport between processes', () => {
     const n9 = `127.0.0.1:${(silent.address() as AddressInfo).port}`
     const n1 = await lab.start('n1')
     // n2 is connected to n1, is waiting to redial n3, and has had no response from n9 yet.
-    const n2 = await spawnPeer('n2', 'n1', lab.front('n1').address, 'n3', '127.0.0.1:1', 'n9', n9)
+    const n2 = await spawnPeer('n2', ['n1', lab.front('n1').address, 'n3', '127.0.0.1:1', 'n9', n9])
     await lab.until(
       'they are connected',
       () => n1.heard.isConnected('n2') && n2.lines.includes('connected n1'),

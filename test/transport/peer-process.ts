@@ -1,16 +1,16 @@
-// Runs a node as a process: `peer-process.ts ID PEER-ID PEER-ADDRESS`. It prints its port and echoes every heartbeat.
-// A line on standard input makes it close everything, and it exits only if nothing is left open.
+// Runs a node as a process: `peer-process.ts ELECTION-MS ID PEER-ID PEER-ADDRESS`. It prints its port and echoes every
+// heartbeat. A line on standard input makes it close everything, and it exits only if nothing is left open.
 import { systemClock } from '../../src/clock.ts'
 import { dialPeers, peerDialOptions } from '../../src/transport/dialing.ts'
 import { StreamTransport } from '../../src/transport/stream-transport.ts'
 import { testServer } from '../rpc/support.ts'
 import { CLUSTER, heartbeat } from '../conformance/transport-lab.ts'
 
-const [id, ...rest] = process.argv.slice(2) as [string, ...string[]]
+const [timeout, id, ...rest] = process.argv.slice(2) as [string, string, ...string[]]
 const peers = new Map<string, string>()
 for (let i = 0; i + 1 < rest.length; i += 2) peers.set(rest[i]!, rest[i + 1]!)
 
-const electionMs = 300
+const electionMs = Number(timeout)
 const self = { id, incarnation: 1, clientAddress: '' }
 const clock = systemClock({ keepAlive: true })
 const transport = new StreamTransport({

@@ -10,7 +10,7 @@ import { KvStateMachine } from '../../../src/kv/state-machine.ts'
 import { FIRST_STATE } from '../../../src/storage/data-directory.ts'
 import { NodeDisk } from '../../../src/storage/node-disk.ts'
 import { LevelStateStore } from '../../../src/storage/state/level-state-store.ts'
-import { balsa, balsaIn, realWorld } from '../../cli/support/balsa.ts'
+import { balsa, balsaIn, balsaOk, realWorld } from '../../cli/support/balsa.ts'
 import { LiveCluster, startLiveNode } from '../../support/live-cluster.ts'
 import { run } from '../../support/programs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
@@ -130,7 +130,7 @@ describe('restoring an etcd snapshot', () => {
     const hash = await hashPassword('new', snapshot.subarray(-32))
     for (const flags of [[], ['--final']]) {
       const data = temporaryDirectory()
-      await balsa('restore', saved(snapshot), ...flags, ...PASSWORD, ...member('n1', 'n1', data))
+      await balsaOk('restore', saved(snapshot), ...flags, ...PASSWORD, ...member('n1', 'n1', data))
       await using node = await startLiveNode({ data, clusterName: 'moved' })
       const token = forgedToken('root', hash, Date.now() + 3600_000)
       const { errors } = await balsa(
@@ -155,7 +155,7 @@ describe('restoring an etcd snapshot', () => {
       for (const line of ['put a 1', 'put a 2', 'compact 3', `backup ${file} --format etcd`])
         assert.equal((await balsa(...line.split(' '), ...at)).exitCode, 0)
     }
-    await balsa('restore', file, '--final', '--dir', dir, '--cluster-name', 'moved')
+    await balsaOk('restore', file, '--final', '--dir', dir, '--cluster-name', 'moved')
     await using cluster = await LiveCluster.start(dir, 3, 'moved')
     await cluster.client.get('a')
     for (const address of cluster.addresses) {

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test'
 import { status } from '@grpc/grpc-js'
 import { SpaceProbe } from '../../../src/storage/disk-space.ts'
 import { type EtcdSnapshot, readEtcdSnapshot } from '../../../src/backup/etcd-snapshot/reader.ts'
-import { balsa } from '../../cli/support/balsa.ts'
+import { balsa, balsaOk } from '../../cli/support/balsa.ts'
 import { PlainClient } from '../../requests/support/plain-client.ts'
 import { allFeatures, peersOf, startMember, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
@@ -61,7 +61,7 @@ describe('a snapshot for etcd', () => {
       saved = await saveAs('root')
     }
     const backup = join(dir, 'backup')
-    await balsa('backup', backup, '--data', data)
+    await balsaOk('backup', backup, '--data', data)
     for (const source of [`--data=${data}`, `--from=${backup}`]) {
       assert.match(await convert(source), /cannot verify Balsa's passwords/)
       assert.deepEqual(await readFile(path), saved)
@@ -103,7 +103,7 @@ describe('a snapshot for etcd', () => {
       await using first = await startMember(one!)
       await using second = await startMember(two!)
       await allFeatures([first, second])
-      await balsa('put', 'key', 'acknowledged', '--endpoints', first.clientAddress)
+      await balsaOk('put', 'key', 'acknowledged', '--endpoints', first.clientAddress)
       // On a busy machine, an election may interrupt this.
       for (const { clientAddress } of [first, second])
         await until('a snapshot with the write', () => hasWrite(clientAddress).catch(() => false))

@@ -7,10 +7,10 @@ import { startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa } from '../support/balsa.ts'
 
-/** Runs a command that fails. Returns the line below the error. */
-async function adviceOf(endpoint: string, ...args: string[]): Promise<string> {
+/** Runs a command that fails with this exit code. Returns the line below the error. */
+async function adviceOf(code: number, endpoint: string, ...args: string[]): Promise<string> {
   const { exitCode, errors } = await balsa('--endpoints', endpoint, '--timeout', '1m', ...args)
-  assert.notEqual(exitCode, 0)
+  assert.equal(exitCode, code, errors)
   return errors.trimEnd().split('\n').at(-1)!
 }
 
@@ -31,18 +31,18 @@ describe('the hint for a denied connection', () => {
     })
     const at = node.clientAddress
     const stranger = ['--tls-cert', join(other, 'client-ann.crt'), '--tls-key', join(other, 'client-ann.key')]
-    assert.match(await adviceOf(at, 'get', 'k'), /^Use https:/)
-    for (const command of ['health', 'status', 'quota ls'])
+    assert.match(await adviceOf(3, at, 'get', 'k'), /^Use https:/)
+    for (const [command, code] of Object.entries({ health: 3, status: 2, 'quota ls': 2 }))
       assert.match(
-        await adviceOf(`https://${at}`, ...command.split(' ')),
+        await adviceOf(code, `https://${at}`, ...command.split(' ')),
         /^Specify the CA.*--tls-ca/,
         command,
       )
     assert.match(
-      await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa),
+      await adviceOf(3, at, 'get', 'k', '--tls-ca', tlsCa),
       /^Provide a client certificate with --tls-cert/,
     )
-    assert.match(await adviceOf(at, 'get', 'k', '--tls-ca', tlsCa, ...stranger), /^--tls-cert must be/)
+    assert.match(await adviceOf(3, at, 'get', 'k', '--tls-ca', tlsCa, ...stranger), /^--tls-cert must be/)
   })
 
   it('distinguishes a missing user, a wrong password, a wrong token and unnecessary TLS', async () => {
@@ -51,13 +51,13 @@ describe('the hint for a denied connection', () => {
     for (const line of ['user add root pw', 'user grant root root', 'auth enable'])
       assert.equal((await balsa('--endpoints', at, '--timeout', '1m', ...line.split(' '))).exitCode, 0)
     for (const command of ['get k', 'put k v', 'watch k', 'quota ls', 'user', 'backup -'])
-      assert.match(await adviceOf(at, ...command.split(' ')), /^Set BALSA_USER/, command)
-    assert.match(await adviceOf(at, 'get', 'k', '--user', 'root:no'), /^Check --user/)
+      assert.match(await adviceOf(3, at, ...command.split(' ')), /^Set BALSA_USER/, command)
+    assert.match(await adviceOf(3, at, 'get', 'k', '--user', 'root:no'), /^Check --user/)
     assert.match(
-      await adviceOf(at, 'get', 'k', '--token', 'a.1.b'),
+      await adviceOf(3, at, 'get', 'k', '--token', 'a.1.b'),
       /^Get a new token with `balsa user token/,
     )
-    assert.match(await adviceOf(`https://${at}`, 'health'), /^Remove https:/)
+    assert.match(await adviceOf(3, `https://${at}`, 'health'), /^Remove https:/)
   })
 
   it('is not misled by a key', () => {

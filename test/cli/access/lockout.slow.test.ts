@@ -8,7 +8,7 @@ import { contentsOf, type Contents } from '../../recorded/installation.ts'
 import { allFeatures, LiveCluster, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
-import { balsa, balsaIn, realWorld } from '../support/balsa.ts'
+import { balsa, balsaIn, balsaOk, realWorld } from '../support/balsa.ts'
 
 const OLD = { user: 'root', password: 'lost' }
 const NEW = { user: 'root', password: 'new' }
@@ -43,7 +43,7 @@ describe('locking out all administrators', () => {
 
   it('is not suspected if root can log in with a certificate', async () => {
     const dir = temporaryDirectory()
-    await balsa('certs', 'init', '--dir', dir, '--node', 'n1=127.0.0.1', '--client', 'root')
+    await balsaOk('certs', 'init', '--dir', dir, '--node', 'n1=127.0.0.1', '--client', 'root')
     const tlsCa = join(dir, 'ca.crt')
     await using node = await startLiveNode({
       tlsCa,

@@ -6,14 +6,14 @@ import { BalsaClient } from '../../../src/client/client.ts'
 import { allFeatures, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
-import { balsa } from '../support/balsa.ts'
+import { balsa, balsaOk } from '../support/balsa.ts'
 
 describe('the commands for an encrypted archive', () => {
   it('start it, keep its keys, read it only with the right one, and turn encryption off', async () => {
     const [place, dir] = [temporaryDirectory(), temporaryDirectory()]
     const [key, other, restored] = [join(dir, 'key'), join(dir, 'other'), join(dir, 'restored')]
     const recipient = (await balsa('keygen', key)).text.trim()
-    await balsa('keygen', other)
+    await balsaOk('keygen', other)
     await using node = await startLiveNode()
     await allFeatures([node])
     await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 30_000 })

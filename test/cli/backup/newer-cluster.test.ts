@@ -51,7 +51,7 @@ describe('a backup of a newer cluster', () => {
     const damage = (bytes: Uint8Array) =>
       Buffer.from(Buffer.from(bytes).toString('latin1').replace('opaque', 'Opaque'), 'latin1')
     const { exitCode, errors } = await backUp({ ...copy, chunks: copy.chunks.map(damage) }, file)
-    assert.notEqual(exitCode, 0)
+    assert.equal(exitCode, 3, errors)
     assert.match(errors, /chunk 1 arrived damaged/)
     assert.ok(!existsSync(file))
     await backUp(copy, file)
@@ -67,7 +67,7 @@ describe('a backup of a newer cluster', () => {
       await balsa('backup', target, '--format', 'etcd', '--from', file),
       await backUp(copy, target, '--format', 'etcd'),
     ]) {
-      assert.notEqual(exitCode, 0)
+      assert.equal(exitCode, 7, errors)
       assert.match(errors, /feature level \d+.*use a newer version/)
       assert.ok(!existsSync(target))
     }

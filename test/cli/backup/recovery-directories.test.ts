@@ -8,7 +8,7 @@ import { recorded, unpackDirectory } from '../../recorded/recording.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
 import { isInstalled, run } from '../../support/programs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
-import { balsa, balsaIn, realWorld } from '../support/balsa.ts'
+import { balsa, balsaIn, balsaOk, realWorld } from '../support/balsa.ts'
 
 const MAIN = fileURLToPath(new URL('../../../dist/cli/main.js', import.meta.url))
 const SERVICE = [61_234, 61_235] as const
@@ -93,7 +93,7 @@ describe('recovery commands run as root', { skip: !isRoot && 'needs root' }, () 
   it('keep the owner of the files in a volume that belongs to root', async () => {
     const { real } = stateDirectory()
     fs.chownSync(real, 0, SERVICE[1])
-    await balsa('recover', '--data', real)
+    await balsaOk('recover', '--data', real)
     assertOwned(join(real, 'log'))
     assert.equal(fs.statSync(real).uid, 0)
   })

@@ -107,6 +107,8 @@ describe('all readers of the past, at the same times', () => {
       'archive log --since 2999-01-01',
     ])
       assert.match((await run(line)).errors, /warning: the interval is empty/, line)
-    assert.doesNotMatch((await run('changes --since 5s --until now')).errors, /warning/)
+    const { exitCode, errors } = await run('changes --since 5s --until now')
+    assert.equal(exitCode, 0, errors)
+    assert.doesNotMatch(errors, /warning/)
   })
 })

@@ -70,7 +70,7 @@ describe('balsa lock and balsa elect', () => {
     assert.match(await logged(), /^(begin \d+\nend\n){3}$/)
     assert.equal(await cluster.client.count({ prefix: 'job/' }), 0)
     const missing = await balsa('lock', 'job', ...to, '--', 'no-such-program')
-    assert.notEqual(missing.exitCode, 0)
+    assert.equal(missing.exitCode, 2)
     assert.match(missing.errors, /no-such-program/)
   })
 

@@ -5,7 +5,7 @@ import { after, before, describe, it } from 'node:test'
 import { BalsaClient, type TransactionBody } from '../../../src/index.ts'
 import { allFeatures, LiveCluster, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
-import { balsa, balsaIn, realWorld } from '../support/balsa.ts'
+import { balsa, balsaIn, balsaOk, realWorld } from '../support/balsa.ts'
 import type { FakeOptions } from '../support/fake-context.ts'
 
 let node: LiveNode
@@ -54,7 +54,7 @@ describe('balsa changes', () => {
   it('continues across a restore', async () => {
     const [file, dir] = [join(temporaryDirectory(), 'backup'), temporaryDirectory()]
     await run(`backup ${file}`)
-    await balsa('restore', file, '--dir', dir, '--nodes', '1', '--cluster-name', 'new')
+    await balsaOk('restore', file, '--dir', dir, '--nodes', '1', '--cluster-name', 'new')
     await using cluster = await LiveCluster.start(dir, 1, 'new')
     await allFeatures(cluster.nodes)
     const revisions = async (...flags: string[]) => {

@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict'
 import { openBackup } from '../../../src/client/backup.ts'
 import { BalsaClient } from '../../../src/client/client.ts'
 import { type FakeOptions, type FakeWorld, fakeWorld } from './fake-context.ts'
@@ -10,6 +11,12 @@ export function realWorld(options: FakeOptions = {}): FakeWorld {
 /** Runs a command in this process, with real clients. */
 export function balsa(...args: string[]) {
   return balsaIn(realWorld(), ...args)
+}
+
+/** Like `balsa`, for a command that must succeed. */
+export async function balsaOk(...args: string[]): Promise<void> {
+  const { exitCode, errors } = await balsa(...args)
+  assert.equal(exitCode, 0, errors)
 }
 
 /** Like `balsa`, but in a world whose signals and streams the test controls. */

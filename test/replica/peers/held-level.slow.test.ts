@@ -4,7 +4,7 @@ import { describe, it } from 'node:test'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { type Level, NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import { startNode } from '../../../src/server/node.ts'
-import { balsa, realWorld } from '../../cli/support/balsa.ts'
+import { balsa, balsaOk, realWorld } from '../../cli/support/balsa.ts'
 import { allFeatures, LiveCluster, peersOf, startLiveNode, startMember } from '../../support/live-cluster.ts'
 import { BalsaClient } from '../../../src/index.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
@@ -54,7 +54,7 @@ describe('--max-feature-level', () => {
     await using n2 = await start('n2')
     await using source = await startLiveNode()
     // An empty store has no changes whose times could be missing.
-    await balsa('put', 'a', '1', '--endpoints', n1.clientAddress, '--timeout', '1h')
+    await balsaOk('put', 'a', '1', '--endpoints', n1.clientAddress, '--timeout', '1h')
     const recipient = await identityToRecipient(await generateIdentity())
     // A level without commands changes only how the cluster works by itself, or which limits apply.
     const commands: Record<keyof typeof Level, readonly string[][]> = {
