@@ -17,6 +17,9 @@ const POLL_MS = 500
 /** Memory is added once neither keys nor excess history have been left for this many polls. */
 const MAX_FRUITLESS_POLLS = 30
 
+/** A voter that has lacked its data for this many polls is waiting for something. */
+const MAX_REPAIR_POLLS = 60
+
 /** The number of polls after which a standby should have replayed a delete, and after which it gets more memory. */
 const STANDBY_POLLS = Object.freeze({ toDelete: 8, toAddMemory: 12 })
 
@@ -27,7 +30,7 @@ const STANDBY_POLLS = Object.freeze({ toDelete: 8, toAddMemory: 12 })
 export class SwarmOperator {
   /** Set once no application depends on its keys. */
   mayDeleteKeys = false
-  /** Until this is set, a low disk gets more space only if no majority of the voters has enough. */
+  /** Until this is set, a low disk gets more space only if it blocks all writes, or a repair. */
   freesAllDisks = false
   readonly #world: WorldView
   readonly #guards: GuardChecks
@@ -37,6 +40,7 @@ export class SwarmOperator {
   /** The number of consecutive polls at which the standby was low on memory at this revision. */
   #stall = { revision: 0, polls: 0 }
   #fruitlessPolls = 0
+  #blockedRepairPolls = 0
 
   constructor(world: WorldView, guards: GuardChecks, sites: SwarmSites | undefined) {
     this.#world = world
@@ -75,6 +79,7 @@ export class SwarmOperator {
       const standby = this.#survey(this.#standbyNodes, 'conditions of the standby')
       if (this.#world.isInjectingFaults) continue
       this.#freeDisks(own('disk low'), standby('disk low'))
+      this.#unblockRepair(own('connected'), own('disk low'))
       this.#relieveStandby(standby('memory low'))
       await this.#relieve(own('memory low')).catch((error: unknown) => {
         if (!(error instanceof BalsaError)) throw error
@@ -90,14 +95,28 @@ export class SwarmOperator {
   }
 
   #freeDisks(own: readonly SimulatedNode[], standby: readonly SimulatedNode[]): void {
+    const voters = own.filter(this.#isVoter)
+    const needed = 2 * voters.length >= this.#voterIds.length ? voters.slice(0, 1) : []
+    for (const node of this.freesAllDisks ? [...own, ...standby] : needed) this.#freeDisk(node)
+  }
+
+  /** Disks are replaced one at a time, and a node with a low disk gets no vote that the majority would depend on. */
+  #unblockRepair(withoutData: readonly SimulatedNode[], low: readonly SimulatedNode[]): void {
+    this.#blockedRepairPolls = withoutData.some(this.#isVoter) ? this.#blockedRepairPolls + 1 : 0
+    if (this.#blockedRepairPolls <= MAX_REPAIR_POLLS) return
+    for (const node of low) if (!this.#isVoter(node)) this.#freeDisk(node)
+  }
+
+  get #voterIds(): string[] {
     const members = this.#world.leaderNode?.replica?.memberChanges.list() ?? []
-    const voterIds = members.filter(({ voter }) => voter).map(({ id }) => id)
-    const voters = own.filter(({ id }) => voterIds.includes(id))
-    const needed = 2 * voters.length >= voterIds.length ? voters.slice(0, 1) : []
-    for (const { disk, id } of this.freesAllDisks ? [...own, ...standby] : needed) {
-      this.#note(`frees space on ${id}`)
-      disk.behavior.freeBytes = AMPLE_SPACE
-    }
+    return members.filter(({ voter }) => voter).map(({ id }) => id)
+  }
+
+  readonly #isVoter = ({ id }: SimulatedNode): boolean => this.#voterIds.includes(id)
+
+  #freeDisk({ disk, id }: SimulatedNode): void {
+    this.#note(`frees space on ${id}`)
+    disk.behavior.freeBytes = AMPLE_SPACE
   }
 
   async #relieve(low: readonly SimulatedNode[]): Promise<void> {

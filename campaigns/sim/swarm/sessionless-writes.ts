@@ -133,8 +133,14 @@ export class SessionlessWrites {
     const needsLeader = !isSurvivor && rng.chance(0.2)
     const waitMs = needsLeader ? NO_LEADER_TIMEOUTS * world.plan.electionMs : LEADER_WAIT_MS
     const mayGiveUp = this.#watch(node, isSurvivor ? Infinity : waitMs)
+    // A node that catches up may apply its removal and its return before the response arrives.
+    let wasRemoved = false
+    const unsubscribe = node.replica?.events.applied.observe(() => {
+      wasRemoved ||= node.replica?.servingGuard.refusal !== undefined
+    })
     let isOver = false
     const end = (): void => {
+      unsubscribe?.()
       if (!isOver) this.pending--
       isOver = true
     }
@@ -153,7 +159,7 @@ export class SessionlessWrites {
         if (isRefusal) write.refusal = reason.details
         this.#checkRefusal(write)
         // The node may have lacked a leader since before the call.
-        if (isOutage && !(needsLeader && isRefusal) && !mayGiveUp())
+        if (isOutage && !((needsLeader || wasRemoved) && isRefusal) && !mayGiveUp())
           world.broken('failover', `${write.name} failed needlessly: ${reason.details}`)
       },
     })
