@@ -15,6 +15,8 @@ import type { RecordedOp } from './workload/operation.ts'
 import { type Observer, World } from './world.ts'
 import { MAX_TTL_MS } from './workload/lease-holder.ts'
 import { expectSlowLeaderToLeave } from './swarm/leadership.ts'
+import { Process } from './engine/process.ts'
+import { createClient } from './workload/library.ts'
 import { Rng } from './engine/rng.ts'
 import { expectCatchUpOverFullUplink, limitBandwidth } from './swarm/full-uplink.ts'
 import { ImpairedMinority } from './swarm/impaired-minority.ts'
@@ -147,6 +149,7 @@ class Run {
     this.#expectTimes()
     this.#expectAgreement()
     this.#expectWatchersCaughtUp()
+    if (world.plan.swarm?.features.has('low-memory')) this.#expectWatchesAtEveryNode()
     if (world.swarm?.jobs !== undefined && world.breach === undefined) expectBlockingJobOnce(world)
     if (hasBandwidth && world.breach === undefined) expectCatchUpOverFullUplink(world)
     if (world.plan.swarm?.features.has('suspended-client') && world.breach === undefined)
@@ -472,6 +475,21 @@ class Run {
     const { watchers } = this.#world
     if (!this.#within(WATCH_CATCH_UP_MS, () => watchers.every(({ isUpToDate }) => isUpToDate)))
       this.#world.broken('watches', 'a watcher did not receive all changes after the faults ended')
+  }
+
+  /** Clients that know all nodes would hide one that refuses watches after it has unloaded its index. */
+  #expectWatchesAtEveryNode(): void {
+    const world = this.#world
+    const process = new Process('pinned', world.events)
+    const rng = Rng.of(world.plan.seed, 'pinned watchers')
+    for (const id of world.ids) {
+      const client = createClient(process, world, [id], rng)
+      // With a revision, a watch needs no read, from which its client would learn the other addresses.
+      using watch = client.watch({ key: 'probe' }, { fromRevision: world.ledger.revision + 1 })
+      runMicrotasks()
+      if (!this.#within(RECOVERY_MS, () => watch.connected || watch.isOver))
+        world.broken('watches', `${id} did not serve a watch after the faults ended`)
+    }
   }
 
   #expectLinearizable(): void {

@@ -239,9 +239,9 @@ export class Watches {
     else if (this.#passes.length > 0) this.#wakePasses()
   }
 
-  /** Called after a snapshot has replaced the state. */
+  /** Called after a snapshot has replaced the state, or the index was unloaded to make room for one. */
   stateReplaced(): void {
-    if (this.#deps.state.machine.isUnloaded) this.close()
+    if (this.#deps.state.machine.isUnloaded) this.#endAll()
     else this.applied()
   }
 
@@ -254,6 +254,10 @@ export class Watches {
   /** Ends all watches, including later ones, because the node is stopping. Their clients resume on another node. */
   close(): void {
     this.#isClosed = true
+    this.#endAll()
+  }
+
+  #endAll(): void {
     for (const watcher of this.#all()) this.#end(watcher)
   }
 

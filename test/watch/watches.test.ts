@@ -179,6 +179,22 @@ describe('watches', () => {
     assert.deepEqual(early.client.take(), ['4 a=4', '5 a=5', '@5', '@5', '6 a=6', '@6'])
   })
 
+  it('end while the index is unloaded for a snapshot, and are served again afterward', async () => {
+    const setting = await Fixture.create()
+    const before = setting.watch()
+    await setting.clock.settle()
+    setting.machine.unload()
+    setting.watches.stateReplaced()
+    assert.ok(before.client.isEnded)
+    assert.ok(setting.watch().client.isEnded)
+
+    setting.replace(await Replica.create({}, TUNING))
+    const after = setting.watch()
+    await setting.clock.settle()
+    setting.put('a', '2')
+    assert.deepEqual(after.client.take(), ['@1', '2 a=2', '@2'])
+  })
+
   it('buffer nothing for a client that does not read, and resume later without a gap', async () => {
     const setting = await Fixture.create()
     const slow = setting.watch()

@@ -75,6 +75,18 @@ export const IMPAIRMENTS: readonly Mutant[] = [
     caughtBy: tests('client/cluster-call'),
   },
   {
+    name: 'impaired-watches-stay-closed',
+    mistake: 'A node that has unloaded its index for a snapshot refuses watches until it restarts',
+    edits: [
+      {
+        file: 'src/watch/watches.ts',
+        find: 'isUnloaded) this.#endAll()',
+        replace: 'isUnloaded) this.close()',
+      },
+    ],
+    caughtBy: swarm('low-memory'),
+  },
+  {
     name: 'impaired-all-alike',
     mistake: 'Followers send their clients away although the leader is just as slow',
     edits: [
