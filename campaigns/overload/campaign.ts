@@ -101,6 +101,7 @@ export class Campaign implements AsyncDisposable {
     await settle(system)
     const leader = await system.leader()
     const term = await system.term()
+    const logOffsets = system.nodes.map((node) => node.log().length)
     const { address } = follower ? system.nodes.find(({ id }) => id !== leader.id)! : leader
     const firstRevision = (data && this.#loaded.get(data)) ?? 0
     const heavyClient = this.#fork('heavy-client.ts', { name, address, scale, seconds, firstRevision })
@@ -128,7 +129,10 @@ export class Campaign implements AsyncDisposable {
     const clients = await Promise.all(goodClients.map((child) => this.#receive<Observations>(child)))
     // After a crash there may be no leader to query.
     const hasLeaderChanged = this.#cluster.deaths().length === 0 && (await system.term()) !== term
-    return { clients, heavy, hasLeaderChanged, holdsLog }
+    const staleNodes = system.nodes
+      .filter((node, i) => node.log().includes('this node is stale', logOffsets[i]))
+      .map(({ id }) => id)
+    return { clients, heavy, hasLeaderChanged, holdsLog, staleNodes }
   }
 
   #fork(file: string, options: GoodClientOptions | HeavyClientOptions): ChildProcess {

@@ -1,8 +1,8 @@
 // The well-behaved client puts, gets, watches and renews a 3-second lease, through both the library and the etcd API. A
-// scenario passes if no node dies, the leader stays, and that client keeps its lease, sees no error, and has a 99th
-// percentile under 100 ms for each kind of call. Beside an atomic delete, only stale reads must be that fast. The heavy
-// client's own outcome is shown but not judged. With --rate-limit, a limited flood may at most double the neighbor's
-// 99th percentile. The gate and the full run do not check latencies, because they may share their machine.
+// scenario passes if no node dies or becomes stale, the leader stays, and that client keeps its lease, sees no error,
+// and has a 99th percentile under 100 ms for each kind of call. Beside an atomic delete, only stale reads must be that
+// fast. The heavy client's own outcome is shown but not judged. With --rate-limit, a limited flood may at most double the
+// neighbor's 99th percentile. The gate and the full run do not check latencies, because they may share their machine.
 //
 // The campaign needs Linux. Each node is limited by a cgroup below the campaign's own. That takes write access to it
 // and, with cgroup v2, a memory controller that is already enabled for its children. Otherwise the campaign warns,

@@ -22,6 +22,8 @@ export interface Result {
   readonly clients: readonly Observations[]
   readonly deaths: readonly string[]
   readonly hasLeaderChanged: boolean
+  /** The nodes that sent their clients away. */
+  readonly staleNodes?: readonly string[]
   /** The highest sample of any node's anonymous resident memory. */
   readonly peakMiB: number
   /** How much an average node has grown since it started, as of the end of the scenario. */
@@ -41,6 +43,7 @@ export function problemsOf(result: Result, limitMiB: number, checksLatency = tru
   const problems = [...result.deaths]
   if (result.failure !== undefined) problems.push(result.failure)
   if (result.hasLeaderChanged) problems.push('leader changed')
+  for (const id of result.staleNodes ?? []) problems.push(`${id} became stale`)
   if (result.peakMiB > limitMiB) problems.push(`memory above ${limitMiB} MiB`)
   for (const client of result.clients) {
     const name = API_NAMES[client.api]

@@ -19,6 +19,7 @@ test('each criterion can fail an overload scenario on its own', () => {
   assert.deepEqual(problems({}, { isLeaseLost: true }), ['etcd API lost its lease'])
   assert.deepEqual(problems({ deaths: ['n1 died'] }), ['n1 died'])
   assert.deepEqual(problems({ hasLeaderChanged: true }), ['leader changed'])
+  assert.deepEqual(problems({ staleNodes: ['n2'] }), ['n2 became stale'])
   assert.deepEqual(problems({ peakMiB: 513 }), ['memory above 512 MiB'])
   assert.deepEqual(problems({ failure: 'loading failed' }), ['loading failed'])
 })
