@@ -14,9 +14,10 @@ export const BOUNDS_MS = Object.freeze({
   waiters: OWN_BOUND_MS,
   commands: OWN_BOUND_MS,
   status: OWN_BOUND_MS,
-  python: 6000 + BEYOND_KEEPALIVE_MS,
-  go: 11_500 + BEYOND_KEEPALIVE_MS,
-  'grpc-js': 6000 + BEYOND_KEEPALIVE_MS,
+  python: OWN_BOUND_MS,
+  // Its keepalive alone takes up to 11.5 s, because grpc-go pings at most every ten.
+  go: 15_000,
+  'grpc-js': OWN_BOUND_MS,
   'etcd-go': 12_000 + BEYOND_KEEPALIVE_MS,
 })
 
