@@ -17,7 +17,7 @@ const POLL_MS = 500
 /** Memory is added once neither keys nor excess history have been left for this many polls. */
 const MAX_FRUITLESS_POLLS = 30
 
-/** A voter that has lacked its data for this many polls is waiting for something. */
+/** The number of polls for which a repair may wait for a low disk. */
 const MAX_REPAIR_POLLS = 60
 
 /** The number of polls after which a standby should have replayed a delete, and after which it gets more memory. */
@@ -100,11 +100,14 @@ export class SwarmOperator {
     for (const node of this.freesAllDisks ? [...own, ...standby] : needed) this.#freeDisk(node)
   }
 
-  /** Disks are replaced one at a time, and a node with a low disk gets no vote that the majority would depend on. */
+  /** While a voter is impaired, a node with a low disk gets no vote, because the majority would depend on it. */
   #unblockRepair(withoutData: readonly SimulatedNode[], low: readonly SimulatedNode[]): void {
-    this.#blockedRepairPolls = withoutData.some(this.#isVoter) ? this.#blockedRepairPolls + 1 : 0
-    if (this.#blockedRepairPolls <= MAX_REPAIR_POLLS) return
-    for (const node of low) if (!this.#isVoter(node)) this.#freeDisk(node)
+    const waiting = low.filter(
+      (node) => !this.#isVoter(node) && this.#world.plan.swarm!.readReplica !== node.id,
+    )
+    const isBlocked = waiting.length > 0 && [...withoutData, ...low].some(this.#isVoter)
+    this.#blockedRepairPolls = isBlocked ? this.#blockedRepairPolls + 1 : 0
+    if (this.#blockedRepairPolls > MAX_REPAIR_POLLS) for (const node of waiting) this.#freeDisk(node)
   }
 
   get #voterIds(): string[] {

@@ -133,14 +133,16 @@ export class SessionlessWrites {
     const needsLeader = !isSurvivor && rng.chance(0.2)
     const waitMs = needsLeader ? NO_LEADER_TIMEOUTS * world.plan.electionMs : LEADER_WAIT_MS
     const mayGiveUp = this.#watch(node, isSurvivor ? Infinity : waitMs)
-    // A node that catches up may apply its removal and its return before the response arrives.
-    let wasRemoved = false
-    const unsubscribe = node.replica?.events.applied.observe(() => {
-      wasRemoved ||= node.replica?.servingGuard.refusal !== undefined
-    })
+    // A node that catches up may be removed or stale so briefly that it has recovered when its refusal arrives.
+    let mayRefuse = needsLeader
+    const { events, servingGuard } = node.replica ?? {}
+    const subscriptions = [
+      events?.applied.observe(() => void (mayRefuse ||= servingGuard?.refusal !== undefined)),
+      events?.stale.observe((isStale) => void (mayRefuse ||= isStale && !isSurvivor)),
+    ]
     let isOver = false
     const end = (): void => {
-      unsubscribe?.()
+      for (const unsubscribe of subscriptions) unsubscribe?.()
       if (!isOver) this.pending--
       isOver = true
     }
@@ -159,7 +161,7 @@ export class SessionlessWrites {
         if (isRefusal) write.refusal = reason.details
         this.#checkRefusal(write)
         // The node may have lacked a leader since before the call.
-        if (isOutage && !((needsLeader || wasRemoved) && isRefusal) && !mayGiveUp())
+        if (isOutage && !(mayRefuse && isRefusal) && !mayGiveUp())
           world.broken('failover', `${write.name} failed needlessly: ${reason.details}`)
       },
     })
