@@ -271,5 +271,6 @@ export const PATHS = {
     'src/client/',
     'src/requests/',
     'src/server/',
+    'src/watch/',
   ],
 }
