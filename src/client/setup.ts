@@ -1,0 +1,88 @@
+import {
+  checkEndpoints,
+  checkLimits,
+  checkOptions,
+  checkReadFrom,
+  checkTimeout,
+  type ClientOptions,
+} from './arguments.ts'
+import { type Runtime, systemRuntime } from './runtime.ts'
+import { Dispatcher } from './dispatch/dispatcher.ts'
+import { RunningTasks } from './exclusive.ts'
+import { LeaseHolder } from './leases.ts'
+import { Requests } from './requests.ts'
+import { checkHooks } from './monitoring/hooks.ts'
+import { Reporter } from './monitoring/reporter.ts'
+import { Namespace } from './namespace.ts'
+import { Addresses } from './dispatch/endpoints.ts'
+import { FollowedCluster } from './dispatch/followed-cluster.ts'
+import { clientHeaders, dialTls, usesTls, type TlsOptions } from './credentials.ts'
+import { OpenWatches } from './watch.ts'
+import { Updates } from './updates.ts'
+import { guardLearnedAddresses } from './dispatch/learned-addresses.ts'
+import { renewingRuntime } from './renewing-runtime.ts'
+import type { ClientDeps } from './deps.ts'
+
+const DEFAULT_TIMEOUT_MS = 5000
+
+const CLIENT_OPTIONS = new Set<string>([
+  'endpoints',
+  'name',
+  'timeoutMs',
+  'limits',
+  'readFrom',
+  'waitForRateLimit',
+  'tls',
+  'login',
+  'logger',
+  'hooks',
+] satisfies (keyof ClientOptions)[])
+const TLS_OPTIONS = new Set<string>(['ca', 'cert', 'key', 'serverName'] satisfies (keyof TlsOptions)[])
+const LOGIN_OPTIONS = new Set(['user', 'password', 'token', 'tokenFile', 'getToken'])
+
+/** Validates a client's options, and wires up its parts. Throws InvalidArgumentError. */
+export function createDeps(options: ClientOptions, simulated?: Runtime): ClientDeps {
+  const checked: Partial<ClientOptions> = checkOptions(options, CLIENT_OPTIONS) ?? {}
+  const addresses = new Addresses(checkEndpoints(checked.endpoints))
+  const tls = checkOptions(checked.tls, TLS_OPTIONS) ?? (usesTls(checked.endpoints!) ? {} : undefined)
+  const login = checkOptions(checked.login, LOGIN_OPTIONS)
+  const isRenewing = login !== undefined && ('tokenFile' in login || 'getToken' in login)
+  const headers = clientHeaders(isRenewing ? undefined : login, checked.name)
+  let runtime = simulated ?? systemRuntime(tls && dialTls(tls), headers)
+  runtime.useHeaders?.(headers)
+  if (isRenewing) runtime = renewingRuntime(runtime, login, headers)
+  const timeoutMs = checkTimeout(checked.timeoutMs ?? DEFAULT_TIMEOUT_MS)
+  const limits = checkLimits(checked.limits)
+  const cluster = new FollowedCluster(addresses.configured, runtime.clock)
+  runtime = guardLearnedAddresses(runtime, cluster, login !== undefined)
+  const reporter = new Reporter(checked.logger)
+  const hooks = checkHooks(checked.hooks)
+  const readFrom = checkReadFrom(checked.readFrom)
+  const dispatcher = new Dispatcher(
+    cluster,
+    addresses,
+    runtime,
+    reporter,
+    hooks,
+    readFrom,
+    checked.waitForRateLimit === true,
+  )
+  const requests = new Requests(dispatcher, runtime.clock, timeoutMs, limits)
+  const leases = new LeaseHolder(cluster, requests, runtime.clock, runtime.renewal)
+  const watches = new OpenWatches(cluster, addresses, runtime, requests)
+  const namespace = new Namespace(limits)
+  return {
+    addresses,
+    cluster,
+    timeoutMs,
+    namespace,
+    runtime,
+    reporter,
+    requests,
+    dispatcher,
+    leases,
+    watches,
+    updates: new Updates(runtime, timeoutMs),
+    tasks: new RunningTasks(),
+  }
+}
