@@ -153,6 +153,7 @@ export const PATHS = {
     'src/replica/lifecycle/',
     'src/client/dispatch/',
     'src/client/watch.ts',
+    'src/client/feed-stream.ts',
     'src/client/operator-call.ts',
     'examples/',
     '!examples/service/',

@@ -1,5 +1,7 @@
 import { type BalsaError, PermissionDeniedError, UnauthenticatedError } from '../errors.ts'
 import { type CallOptions, checkOptions, checkTimeout, signalOf } from './arguments.ts'
+import type { MembersResponse } from '../wire/members.ts'
+import { callCluster, callRuntime } from './cluster-call.ts'
 import { promiseOf } from './promise.ts'
 import {
   type AccessControl,
@@ -67,10 +69,42 @@ export function callMembers(
     const { force = false } = checkOptions(options, knownOptions) ?? {}
     const request = changeRequest(changes, force)
     const { connector } = deps.runtime
-    callLeader(deps, name, options, (leader, remainingMs) =>
-      connector.askMembers(leader, request, remainingMs, options?.signal),
-    ).then(({ members }) => resolve(members), reject)
+    const send: Send<MembersResponse> = (leader, remainingMs, signal) =>
+      connector.askMembers(leader, request, remainingMs, signal)
+    const response =
+      changes.length === 0
+        ? readFromLeader(deps, name, options, send)
+        : callLeader(deps, name, options, (leader, remainingMs) => send(leader, remainingMs, options?.signal))
+    response.then(({ members }) => resolve(members), reject)
   })
+}
+
+type Send<Result> = (
+  endpoint: string,
+  remainingMs: number,
+  signal: AbortSignal | undefined,
+) => Promise<Result>
+
+/** Like `callLeader`, for a call that may be repeated. A load balancer may pass it to a node that is impaired. */
+export function readFromLeader<Result>(
+  deps: ClientDeps,
+  name: string,
+  options: CallOptions | undefined,
+  send: Send<Result>,
+): Promise<Result> {
+  const { connector, anonymous = connector, clock } = deps.runtime
+  const signal = options?.signal
+  return callLeader(deps, name, options, (leader, timeoutMs) =>
+    deps.addresses.mayBeBalancer(leader)
+      ? callCluster(callRuntime(anonymous, clock), {
+          endpoints: [leader],
+          timeoutMs,
+          isWrite: false,
+          send,
+          signal,
+        })
+      : send(leader, timeoutMs, signal),
+  )
 }
 
 /**

@@ -28,6 +28,10 @@ const LEADER_SEARCH_MS = 2000
 /** The pause before an endpoint is probed again, in milliseconds. */
 const RETRY_MS = 100
 
+/** So few endpoints may be load balancers, where the next connection reaches another node. */
+const MAX_BALANCERS = 2
+const MAX_BALANCED_ATTEMPTS = 8
+
 export type Hello = Pick<ServerHello, 'clusterId' | 'identity' | 'isStale' | 'leader' | 'nodeId'>
 
 export interface CallRuntime {
@@ -42,8 +46,16 @@ export interface ClusterCall<Response> {
   /** For all attempts together. */
   readonly timeoutMs: number
   readonly isWrite: boolean
-  /** Calls one node, and must time out by itself. The errors of a write must set `outcomeUnknown`. */
-  readonly send: (endpoint: string, remainingMs: number, signal: AbortSignal) => Promise<Response>
+  /**
+   * Calls one node, and must time out by itself. The errors of a write must set `outcomeUnknown`. A costly read calls
+   * `accepted` when the node has begun, so that the same endpoint does not get it again.
+   */
+  readonly send: (
+    endpoint: string,
+    remainingMs: number,
+    signal: AbortSignal,
+    accepted: () => void,
+  ) => Promise<Response>
   /** Returns the reason why an endpoint must not get the request, if there is one. */
   readonly verify?: (endpoint: string, hello: Hello | Error) => string | undefined
   /** True if there is no need to look further. Default: the leader for a write, and any current node for a read. */
@@ -60,7 +72,8 @@ export interface ClusterCall<Response> {
  *
  * Endpoints are first probed for their hello, so a silent one costs little time and never gets the request. A node
  * that is not current is the last resort. Reads are raced. A write is at one node at a time, which has the rest of the
- * timeout, and goes to another only if it was certainly not executed.
+ * timeout, and goes to another only if it was certainly not executed. If there are only one or two endpoints, silent
+ * probes and reads are repeated on new connections, as are reads that a node cannot serve.
  */
 export function callCluster<Response>(runtime: CallRuntime, call: ClusterCall<Response>): Promise<Response> {
   return new EndpointSearch(runtime, call).run()
@@ -91,6 +104,7 @@ interface Candidate {
   since: number
   rank: number
   hello?: Hello
+  isAccepted?: boolean
   error?: BalsaError
   /** Cancels the probe or request in progress. */
   pending?: AbortController | undefined
@@ -99,7 +113,8 @@ interface Candidate {
 class EndpointSearch<Response> {
   readonly #runtime: CallRuntime
   readonly #call: ClusterCall<Response>
-  readonly #candidates: readonly Candidate[]
+  readonly #endpoints: readonly string[]
+  readonly #candidates: Candidate[] = []
   readonly #startedAt: number
   readonly #deadline: number
   #outcome: { readonly response: Response } | { readonly error: unknown } | undefined
@@ -110,12 +125,8 @@ class EndpointSearch<Response> {
     this.#call = call
     this.#startedAt = runtime.clock.now()
     this.#deadline = this.#startedAt + call.timeoutMs
-    this.#candidates = Array.from(new Set(call.endpoints), (endpoint) => ({
-      endpoint,
-      stage: 'new',
-      since: this.#startedAt,
-      rank: Rank.Preferred,
-    }))
+    this.#endpoints = [...new Set(call.endpoints)]
+    for (const endpoint of this.#endpoints) this.#add(endpoint)
   }
 
   async run(): Promise<Response> {
@@ -153,7 +164,30 @@ class EndpointSearch<Response> {
     if (isSending && (isWrite || isOver)) return Infinity
     if (isOver) throw this.#bestError()
     const raceAt = this.#lastEntered('sending') + this.#share(raceAfterMs)
-    return Math.min(this.#deadline, now < raceAt ? raceAt : this.#tryNext(now))
+    const nextAt = now < raceAt ? raceAt : this.#tryNext(now)
+    return nextAt <= now ? now : Math.min(this.#deadline, nextAt, this.#redial(now))
+  }
+
+  /** Tries a silent endpoint on another connection, or returns when that is due. */
+  #redial(now: number): number {
+    const pending = this.#in('probing', 'sending')
+    if (!this.#mayRedial || pending.length === 0 || pending.some(({ isAccepted }) => isAccepted))
+      return Infinity
+    const dueAt = Math.max(...pending.map(({ since }) => since)) + RACE_AFTER_MS
+    if (now < dueAt) return dueAt
+    this.#probe(this.#add(this.#endpoints[this.#candidates.length % this.#endpoints.length]!), now)
+    return now
+  }
+
+  get #mayRedial(): boolean {
+    return this.#endpoints.length <= MAX_BALANCERS && this.#candidates.length < MAX_BALANCED_ATTEMPTS
+  }
+
+  #add(endpoint: string): Candidate {
+    const since = this.#runtime.clock.now()
+    const candidate: Candidate = { endpoint, stage: 'new', since, rank: Rank.Preferred }
+    this.#candidates.push(candidate)
+    return candidate
   }
 
   #tryNext(now: number): number {
@@ -193,7 +227,7 @@ class EndpointSearch<Response> {
   }
 
   #probe(candidate: Candidate, now: number): void {
-    const hasNoChoice = this.#candidates.length === 1 && this.#call.verify === undefined
+    const hasNoChoice = this.#endpoints.length === 1 && this.#call.verify === undefined
     if (hasNoChoice) return this.#send(candidate, now)
     this.#enter(candidate, 'probing')
     candidate.pending = new AbortController()
@@ -228,15 +262,18 @@ class EndpointSearch<Response> {
   #send(candidate: Candidate, now: number): void {
     this.#enter(candidate, 'sending')
     candidate.pending = new AbortController()
-    this.#call.send(candidate.endpoint, Math.round(this.#deadline - now), candidate.pending.signal).then(
-      (response) => {
-        // The winner is not canceled, because its response may be a stream.
-        if (this.#outcome === undefined) candidate.pending = undefined
-        this.#outcome ??= { response }
-        this.#wake()
-      },
-      (error: unknown) => this.#failed(candidate, error),
-    )
+    const accepted = (): void => void (candidate.isAccepted = true)
+    this.#call
+      .send(candidate.endpoint, Math.round(this.#deadline - now), candidate.pending.signal, accepted)
+      .then(
+        (response) => {
+          // The winner is not canceled, because its response may be a stream.
+          if (this.#outcome === undefined) candidate.pending = undefined
+          this.#outcome ??= { response }
+          this.#wake()
+        },
+        (error: unknown) => this.#failed(candidate, error),
+      )
   }
 
   #failed(candidate: Candidate, error: unknown): void {
@@ -251,6 +288,7 @@ class EndpointSearch<Response> {
     if (retries?.(error, wasCurrent)) this.#enter(candidate, 'resting')
     // The leader has refused, and would do so again through any other node.
     else if (isWrite && wasCurrent && !concernsOneNode(error)) this.#outcome ??= { error }
+    else if (!isWrite && this.#mayRedial && isNodeUnavailable(error)) this.#add(candidate.endpoint)
   }
 
   /** The most informative error comes from the best node that has responded. */
@@ -258,7 +296,7 @@ class EndpointSearch<Response> {
     const reached = this.#candidates.filter(({ error }) => error && !(error instanceof UnreachedError))
     const bestRank = Math.min(...reached.map(({ rank }) => rank))
     const errors = reached.filter(({ rank }) => rank === bestRank).map(({ error }) => error)
-    const endpoints = this.#candidates.map(({ endpoint }) => endpoint).join(', ')
+    const endpoints = this.#endpoints.join(', ')
     if (endpoints === '') return new UnavailableError('no endpoints specified')
     return (
       errors.find((error) => !(error instanceof UnavailableError || error instanceof UnknownMethodError)) ??
@@ -287,7 +325,7 @@ class EndpointSearch<Response> {
 
   /** Shortens a wait, so that the last endpoint still has half of a short timeout. */
   #share(waitMs: number): number {
-    return Math.min(waitMs, this.#call.timeoutMs / (2 * this.#candidates.length))
+    return Math.min(waitMs, this.#call.timeoutMs / (2 * this.#endpoints.length))
   }
 }
 
@@ -297,6 +335,11 @@ function isCurrent({ isStale, leader }: Hello): boolean {
 
 function isLeader(hello: Hello): boolean {
   return isCurrent(hello) && hello.leader?.id === hello.nodeId
+}
+
+/** True if a node was reached, but cannot serve for now. */
+export function isNodeUnavailable(error: BalsaError): boolean {
+  return error instanceof UnavailableError && !(error instanceof UnreachedError) && error.reason === undefined
 }
 
 /** Another node may run a newer release, and the local one may be the only one that permits an operator's call. */

@@ -1,4 +1,5 @@
 import { systemClock } from '../clock.ts'
+import { Hosts } from '../rpc/hosts.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../wire/archive.ts'
 import type { FollowRequest, FollowResponse } from '../wire/follow.ts'
 import { toAccessChange } from '../wire/access-control.ts'
@@ -11,11 +12,11 @@ import {
   type UnaryMethod,
   explainTokenMethod,
 } from '../wire/services.ts'
-import { type BalsaError, isRateLimited, UnavailableError } from '../errors.ts'
-import { callCluster, callRuntime, type ClusterCall } from './cluster-call.ts'
+import { type BalsaError, isRateLimited } from '../errors.ts'
+import { callCluster, callRuntime, type ClusterCall, isNodeUnavailable } from './cluster-call.ts'
 import { clientHeaders, dialTls, type ImmediateLogin, type TlsOptions, withoutScheme } from './credentials.ts'
 import { grpcConnector } from './runtime.ts'
-import { unaryCall, UnreachedError } from './unary-call.ts'
+import { unaryCall } from './unary-call.ts'
 import type { TokenReport } from '../wire/issuers.ts'
 
 export type { ArchiveStatus, TokenReport }
@@ -62,8 +63,7 @@ export function explainToken(token: string, options: OperatorOptions): Promise<T
 
 /** True if a node has refused a call for lack of a leader, or because of a rate limit. */
 function isTemporary(error: BalsaError): boolean {
-  if (error instanceof UnreachedError) return false
-  return isRateLimited(error) || (error instanceof UnavailableError && error.reason === undefined)
+  return isRateLimited(error) || isNodeUnavailable(error)
 }
 
 /** For a call that the leader itself may fail as unavailable, because a source or a bucket is. That is final. */
@@ -88,7 +88,7 @@ export async function callEndpoints<Request, Response>(
   { endpoints, timeoutMs, tls, login, name }: OperatorOptions,
   { isWrite = true, ...rules }: CallRules,
 ): Promise<{ readonly endpoint: string; readonly response: Response }> {
-  const dial = { tls: tls && dialTls(tls), headers: clientHeaders(login, name), isWrite }
+  const dial = { tls: tls && dialTls(tls), headers: clientHeaders(login, name), hosts: new Hosts(), isWrite }
   const anonymous = grpcConnector(dial.tls, clientHeaders(undefined, name))
   return await callCluster(callRuntime(anonymous, systemClock({ keepAlive: true })), {
     ...rules,

@@ -2,7 +2,7 @@ import type { Clock } from '../clock.ts'
 import { BalsaError, InvalidArgumentError, PermissionDeniedError, UnauthenticatedError } from '../errors.ts'
 import type { StreamStatus } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
-import type { Addresses } from './dispatch/endpoints.ts'
+import type { Addresses } from './dispatch/addresses.ts'
 import { levelHeld, toError } from '../wire/error-detail.ts'
 
 /** The endpoint does not have the method, though another node may. */

@@ -42,8 +42,8 @@ export function renewingRuntime(
     connect: (endpoint, listener) =>
       new RenewingStream((each) => inner.connect(endpoint, each), listener, renewal, true),
     // A node ends a watch's stream when its token expires, and the watch resumes.
-    watch: (endpoint, listener) =>
-      new RenewingStream((each) => inner.watch(endpoint, each), listener, renewal, false),
+    watch: (endpoint, listener, dialedAfter) =>
+      new RenewingStream((each) => inner.watch(endpoint, each, dialedAfter), listener, renewal, false),
     // This needs no login.
     status: (...args) => inner.status(...args),
     askMembers: withToken(inner.askMembers.bind(inner)),

@@ -46,6 +46,8 @@ export class DialedConnection implements ConnectionListener, Pingable {
   certified: readonly string[] | undefined
   /** The server's IP address, once connected. */
   remoteIp: string | undefined
+  /** Called when the server's settings arrive, and when the connection closes. */
+  onSettled: (() => void) | undefined
   /** The reason for the failure, if it is known. */
   #failure: StreamStatus | undefined
 
@@ -130,6 +132,7 @@ export class DialedConnection implements ConnectionListener, Pingable {
   /** The server's settings have arrived, so the address works. */
   ready(): void {
     this.#host.confirm()
+    this.onSettled?.()
     const { keepalive } = this.#options
     if (keepalive === undefined) return
     const details = 'the peer is not responding to pings'
@@ -147,6 +150,7 @@ export class DialedConnection implements ConnectionListener, Pingable {
   closed(): void {
     this.#keepalive?.stop()
     this.#host.close()
+    this.onSettled?.()
   }
 
   #connected(socket: Socket, host: string): void {

@@ -24,6 +24,7 @@ const NODES = {
   leader: { hello },
   follower: { hello: { ...hello, nodeId: 'n2' } },
   silent: {},
+  paused: {},
   closed: { hello: new UnavailableError('closed'), error: new UnreachedError('closed') },
   proxied: { hello: new UnauthenticatedError('the proxy needs a login') },
   stale: { hello: { ...hello, nodeId: 'n3', isStale: true } },
@@ -79,7 +80,7 @@ const ROWS: readonly [
   ['both', ['strict', 'leader'], ['strict'], 'wrong password', 10],
   ['both', ['far', 'silent'], ['far'], 'far', 4010],
   ['both', ['silent', 'slow', 'stale'], ['slow'], 'slow', 4800],
-  ['both', ['silent', 'leaderless'], ['leaderless'], 'no leader', 5000],
+  ['both', ['silent', 'paused', 'leaderless'], ['leaderless'], 'no leader', 5000],
   ['read', ['slow', 'follower'], ['slow', 'follower'], 'follower', 600],
   ['read', ['refusing', 'follower'], ['refusing', 'follower'], 'follower', 10],
   ['write', ['slow', 'leader'], ['slow'], 'slow', 4600],
@@ -98,6 +99,30 @@ describe('callCluster', () => {
         await clock.advance(withinMs)
         assert.deepEqual([outcome.value ?? outcome.error?.message, sent], [result, expected])
       })
+
+  for (const first of ['slow', 'leaderless'] as const)
+    it(`repeats a read at a load balancer that has picked a ${first} node`, async () => {
+      const { clock, nodes, outcome } = start([first], { isWrite: false })
+      nodes[first] = NODES.follower
+      await clock.advance(600)
+      assert.equal(outcome.value, first)
+    })
+
+  it('repeats neither a write nor an accepted read at its only endpoint', async () => {
+    for (const isWrite of [true, false]) {
+      let requests = 0
+      const { clock } = start(['leader'], {
+        isWrite,
+        send(_endpoint, _remainingMs, _signal, accepted) {
+          requests++
+          if (!isWrite) accepted()
+          return new Promise(() => {})
+        },
+      })
+      await clock.advance(5000)
+      assert.equal(requests, 1)
+    }
+  })
 
   it('never resends a write whose outcome is unknown, even if it retries all else', async () => {
     const { clock, outcome, sent } = start(['dying', 'leader'], { retries: () => true })

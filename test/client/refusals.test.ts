@@ -79,8 +79,7 @@ describe('refusals', () => {
     const next = new Outcome(watch[Symbol.asyncIterator]().next())
     const refuseFor = async (seconds: number): Promise<void> => {
       for (let second = 0; second < seconds; second++) {
-        const { listener, isOpen } = cluster.watches.at(-1)!
-        if (isOpen) listener.closed(REFUSAL)
+        for (const { listener, isOpen } of cluster.watches) if (isOpen) listener.closed(REFUSAL)
         await cluster.clock.advance(1000)
       }
     }
@@ -132,8 +131,8 @@ describe('refusals', () => {
     const next = new Outcome(watch[Symbol.asyncIterator]().next())
     await cluster.clock.advance(10)
     for (let second = 0; second < 120; second++) {
-      const { endpoint, listener, isOpen } = cluster.watches.at(-1)!
-      if (isOpen && endpoint === 'a:1') listener.closed(REFUSAL)
+      for (const { endpoint, listener, isOpen } of cluster.watches)
+        if (isOpen && endpoint === 'a:1') listener.closed(REFUSAL)
       await cluster.clock.advance(1000)
     }
     assert.match(String(next.error), /HTTP status 404/)

@@ -39,4 +39,28 @@ export const ADDRESSES: readonly Mutant[] = [
     ],
     caughtBy: swarm('tunnel'),
   },
+  {
+    name: 'balancer-taken-for-one-node',
+    mistake: 'A client waits for a silent connection to a load balancer, instead of opening another',
+    edits: [
+      {
+        file: 'src/client/dispatch/addresses.ts',
+        find: 'if (!this.configured.includes(address)) return false',
+        replace: "if (address !== '') return false",
+      },
+    ],
+    caughtBy: swarm('impaired-minority', 'one-address'),
+  },
+  {
+    name: 'watch-waits-for-dropped-address',
+    mistake: 'A watch waits for each advertised address, although only the load balancer has ever worked',
+    edits: [
+      {
+        file: 'src/client/feed-stream.ts',
+        find: 'addresses.configured.includes(endpoint) && !addresses.mayBeBalancer(endpoint)',
+        replace: '!addresses.mayBeBalancer(endpoint)',
+      },
+    ],
+    caughtBy: swarm('impaired-minority', 'one-address'),
+  },
 ]

@@ -23,8 +23,12 @@ interface ConnectorHost {
 }
 
 /** Connects a node's joiner to the simulated network. */
-export function joinerConnector(world: ConnectorHost, process: Process): JoinerDeps['connector'] {
-  const dial = world.network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
+export function joinerConnector(
+  world: ConnectorHost,
+  process: Process,
+  network: Pick<Network, 'dialer'> = world.network,
+): JoinerDeps['connector'] {
+  const dial = network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
   return {
     askMembers: (endpoint, request, timeoutMs) =>
       new Promise((resolve, reject) => {
@@ -66,7 +70,10 @@ export function joinerConnector(world: ConnectorHost, process: Process): JoinerD
 }
 
 /** Lets a node's joiner request hellos over the simulated network. */
-export function joinerIdentifier({ network }: ConnectorHost, process: Process): JoinerDeps['identify'] {
+export function joinerIdentifier(
+  { network }: { readonly network: Pick<Network, 'dialer'> },
+  process: Process,
+): JoinerDeps['identify'] {
   const dial = network.dialer(process, CLIENT_STALL_TIMEOUT_MS)
   const connect: Connector['connect'] = (endpoint, listener) => dial(endpoint, exchangeMethod.path, listener)
   return callRuntime({ connect }, process.clock).identify

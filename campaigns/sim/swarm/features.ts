@@ -26,6 +26,7 @@ export const FEATURES = Object.freeze([
   'impaired-minority',
   'bandwidth',
   'suspended-client',
+  'one-address',
 ] as const)
 
 export type Feature = (typeof FEATURES)[number]

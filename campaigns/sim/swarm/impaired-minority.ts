@@ -2,7 +2,7 @@ import type { BalsaClient } from '../../../src/client/client.ts'
 import { callCluster } from '../../../src/client/cluster-call.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { clientAddress } from '../engine/addresses.ts'
-import { CLIENT_STALL_TIMEOUT_MS } from '../engine/network.ts'
+import { CLIENT_STALL_TIMEOUT_MS, type Network } from '../engine/network.ts'
 import { Rng } from '../engine/rng.ts'
 import { callOver } from '../engine/unary.ts'
 import type { SimulatedNode } from '../node.ts'
@@ -11,6 +11,7 @@ import { createClient } from '../workload/library.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import { forEtcd } from '../workload/unary-apis.ts'
 import type { World } from '../world.ts'
+import { BALANCER, Balancer } from './balancer.ts'
 import { LatePhase } from './late-phase.ts'
 
 const HOST = 'service'
@@ -19,6 +20,10 @@ const LOCK = `${UNTRACKED_PREFIX}turn`
 
 /** The manual's bound for watches, mirrors and waiters, in milliseconds. */
 const PROGRESS_MS = 12_000
+const BALANCED_PROGRESS_MS = 15_000
+
+/** How long a mirror may stay disconnected once the load balancer is back, in milliseconds. */
+const RESUME_MS = 3000
 
 /** The deadline of a call by etcd's client, in milliseconds. */
 const ETCD_TIMEOUT_MS = 3000
@@ -53,12 +58,16 @@ export class ImpairedMinority {
   readonly #rng: Rng
   readonly #phase: LatePhase
   readonly #victims = new Map<NodeId, Impairment>()
+  /** If set, the library and the operator can reach nothing else. */
+  readonly #balancer: Balancer | undefined
   #writes = 0
 
   constructor(world: World) {
     this.#world = world
     this.#rng = Rng.of(world.plan.seed, 'impaired minority')
     this.#phase = new LatePhase(world, HOST)
+    if (world.plan.swarm!.features.has('one-address'))
+      this.#balancer = new Balancer(world, this.#rng, (id) => this.#victims.has(id))
   }
 
   expectProgress(): void {
@@ -79,19 +88,27 @@ export class ImpairedMinority {
     const turn = this.#phase.retry(() => clients[0]!.lock(LOCK))
     await this.#phase.process.sleep(this.#rng.between(500, 2000))
 
+    if (this.#balancer !== undefined) {
+      await this.#restart(this.#balancer)
+      await this.#phase.until(() => mirrors.every(({ connected }) => connected))
+    }
+
+    const boundMs = this.#balancer === undefined ? PROGRESS_MS : BALANCED_PROGRESS_MS
     this.#impair()
-    this.#phase.begin('a write', PROGRESS_MS)
+    this.#phase.begin('a write', boundMs)
     const value = await this.#write(owner)
-    this.#phase.begin('updating the mirrors', PROGRESS_MS)
+    this.#phase.begin('updating the mirrors', boundMs)
     await this.#phase.until(() =>
       mirrors.every((mirror) => mirror.connected && mirror.get(KEY)?.text() === value),
     )
     if (held.signal.aborted) this.#fail(`a lock was lost: ${String(held.signal.reason)}`)
-    this.#phase.begin('passing a lock on', PROGRESS_MS)
+    this.#phase.begin('passing a lock on', boundMs)
     await this.#phase.retry(() => held.release())
     await turn
-    this.#phase.begin("an operator's call", PROGRESS_MS)
-    for (const isWrite of [false, true]) await this.#phase.retry(() => this.#callAsOperator(isWrite))
+    this.#phase.begin("an operator's call", boundMs)
+    await this.#phase.retry(() => this.#callAsOperator(false))
+    // Behind a load balancer, a write relies on HTTP/2's handshake, which is not simulated.
+    if (this.#balancer === undefined) await this.#phase.retry(() => this.#callAsOperator(true))
 
     for (const [id, impairment] of this.#victims) {
       // Only its own keepalive protects etcd's client from these.
@@ -99,6 +116,16 @@ export class ImpairedMinority {
       this.#phase.begin(`a write by etcd's client, or its refusal, at ${id}`, PROGRESS_MS)
       while (!(await this.#servesOrMovesEtcdClient(id))) await this.#phase.process.sleep(100)
     }
+  }
+
+  async #restart(balancer: Balancer): Promise<void> {
+    const world = this.#world
+    world.countRequest('restarts of a load balancer')
+    this.#phase.begin('reconnecting the mirrors to the load balancer', 1000 + RESUME_MS)
+    balancer.isDown = true
+    for (const id of world.ids) world.network.reset(HOST, id)
+    await this.#phase.process.sleep(1000)
+    balancer.isDown = false
   }
 
   #impair(): void {
@@ -117,10 +144,11 @@ export class ImpairedMinority {
   /** Lists the members, with the impaired nodes as the first endpoints. */
   #callAsOperator(isWrite: boolean): Promise<unknown> {
     const [world, process] = [this.#world, this.#phase.process]
-    const connector = joinerConnector(world, process)
-    const runtime = { clock: process.clock, identify: joinerIdentifier(world, process) }
+    const { ids, network } = this.#entrance([...this.#victims.keys(), ...world.ids])
+    const connector = joinerConnector(world, process, network)
+    const runtime = { clock: process.clock, identify: joinerIdentifier({ network }, process) }
     return callCluster(runtime, {
-      endpoints: [...this.#victims.keys(), ...world.ids].map((id) => clientAddress(id)),
+      endpoints: ids.map((id) => clientAddress(id)),
       timeoutMs: 5000,
       isWrite,
       send: (endpoint, remainingMs) =>
@@ -149,8 +177,14 @@ export class ImpairedMinority {
     })
   }
 
+  /** The endpoints of a new client, and its view of the network. */
+  #entrance(ids: readonly NodeId[]): { ids: readonly NodeId[]; network: Pick<Network, 'dialer'> } {
+    if (this.#balancer === undefined) return { ids, network: this.#world.network }
+    return { ids: [BALANCER], network: this.#balancer.networkOfClient() }
+  }
+
   #connect(): BalsaClient {
-    const { ids, network } = this.#world
+    const { ids, network } = this.#entrance(this.#world.ids)
     return createClient(this.#phase.process, { network, plan: { timeoutMs: 5000 } }, ids, this.#rng)
   }
 

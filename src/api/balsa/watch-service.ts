@@ -69,7 +69,10 @@ class WatchStream implements IncomingListener, WatchSink, WatchOutput {
     // Repeating the cluster ids keeps the client from taking this node for dead, and moving to another.
     const keepWaiting = (): boolean => !this.#isClosed && this.#sendClusterIds(request.clusterId)
     const ticket = admission.admit(this.#client, 'read', 0, keepWaiting)
-    if (ticket instanceof Promise) await ticket
+    if (ticket instanceof Promise) {
+      keepWaiting()
+      await ticket
+    }
     if (this.#isClosed || !this.#sendClusterIds(request.clusterId)) return
     const error = watches.refusalOf(this.connection, request)
     if (error === undefined) {

@@ -26,10 +26,10 @@ export function guardLearnedAddresses(
       hasLogin && cluster.isLearned(endpoint)
         ? new VerifiedStream(deps, endpoint, listener, () => inner.connect(endpoint, listener))
         : inner.connect(endpoint, listener),
-    watch: (endpoint, listener) =>
+    watch: (endpoint, listener, dialedAfter) =>
       cluster.isLearned(endpoint)
         ? new VerifiedStream(deps, endpoint, listener, () => inner.watch(endpoint, listener))
-        : inner.watch(endpoint, listener),
+        : inner.watch(endpoint, listener, dialedAfter),
     status: (endpoint, ...rest) =>
       (cluster.isLearned(endpoint) ? anonymous : inner).status(endpoint, ...rest),
     // These go only to the address at which the leader's stream has just responded.

@@ -1,7 +1,7 @@
 import type { Clock } from '../../clock.ts'
 import type { Holdings } from '../../wire/fast-writes.ts'
 import type { ServerResponse } from '../../wire/frames.ts'
-import type { Addresses } from './endpoints.ts'
+import type { Addresses } from './addresses.ts'
 import type { Connector } from '../runtime.ts'
 import { mayBeSame } from '../../wire/kinship.ts'
 import type { FollowedCluster } from './followed-cluster.ts'

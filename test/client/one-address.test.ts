@@ -1,0 +1,115 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { status } from '../../src/rpc/status.ts'
+import { watchResponse } from '../../src/wire/watch.ts'
+import { FakeCluster, FakeNode, Outcome } from './support.ts'
+
+const FRONT = 'front:1'
+const BROKEN = { code: status.UNAVAILABLE, details: 'the connection was reset' }
+const PROGRESS = watchResponse.encode({ revision: 1, events: [], error: undefined })
+
+/** A client that has written through a balancer and the follower n2. Packets to the nodes' addresses are dropped. */
+async function behindBalancer() {
+  const cluster = new FakeCluster()
+  const { clock, members, n2 } = cluster
+  const firewall = Object.assign(new FakeNode(cluster, '', ''), { silent: true })
+  for (const node of members) {
+    node.knownMembers = members.map(({ endpoint }) => endpoint)
+    cluster.nodes.set(node.endpoint, firewall)
+  }
+  let backends = [n2]
+  /** Sets the nodes for the next connections. The last one gets all further ones. */
+  const route = (...nodes: FakeNode[]): void => void (backends = nodes)
+  const front = new FakeNode(cluster, FRONT, '')
+  front.accept = (listener) => (backends.length > 1 ? backends.shift()! : backends[0]!).accept(listener)
+  cluster.nodes.set(FRONT, front)
+  const client = cluster.client({ endpoints: [FRONT] })
+  const putsWithin = async (ms: number): Promise<void> => {
+    const put = new Outcome(client.put('k', 'v'))
+    await clock.advance(ms)
+    assert.ok(put.value, String(put.error))
+  }
+  await putsWithin(400)
+  const openWatches = () => cluster.watches.filter(({ endpoint, isOpen }) => isOpen && endpoint === FRONT)
+  return { ...cluster, cluster, client, firewall, route, putsWithin, openWatches }
+}
+
+describe('a client behind one address', () => {
+  it('finds the leader there after several connections to a paused node', async () => {
+    const { n1, n2, route, putsWithin } = await behindBalancer()
+    n2.silent = true
+    route(n2, n2, n1)
+    await putsWithin(1800)
+  })
+
+  it('follows a new leader through a follower, without waiting for dropped addresses', async () => {
+    const { cluster, n1, n2, n3, putsWithin } = await behindBalancer()
+    n1.silent = true
+    cluster.elect(n3, 2)
+    n2.breakStreams()
+    await putsWithin(50)
+  })
+
+  it('reports the failure of its own endpoint, not that of an advertised address', async () => {
+    const { client, clock, firewall, n2 } = await behindBalancer()
+    firewall.kill()
+    n2.kill()
+    const get = new Outcome(client.get('k'))
+    await clock.advance(6000)
+    assert.match(String(get.error), /front:1/)
+  })
+
+  it('uses an advertised address that starts to work', async () => {
+    const { cluster, n1, n2, putsWithin } = await behindBalancer()
+    cluster.nodes.set(n1.endpoint, n1)
+    n2.kill()
+    await putsWithin(1000)
+  })
+
+  it('opens few connections while every node is silent', async () => {
+    const { client, clock, n2 } = await behindBalancer()
+    Object.assign(n2, { silent: true, connects: 0 })
+    const get = new Outcome(client.get('k', { timeoutMs: 30_000 }))
+    await clock.advance(31_000)
+    assert.ok(get.error)
+    assert.ok(n2.connects <= 20, `${n2.connects} connections`)
+  })
+
+  it('lists the members although the first request reaches a paused node', async () => {
+    const { client, clock, cluster } = await behindBalancer()
+    let requests = 0
+    Object.assign(cluster, {
+      askMembers: async () => (requests++ === 0 ? new Promise(() => {}) : { members: [] }),
+    })
+    const members = new Outcome(client.members())
+    await clock.advance(600)
+    assert.deepEqual(members.value, [])
+  })
+
+  it('resumes a watch as soon as the address is back', async () => {
+    const { client, clock, openWatches } = await behindBalancer()
+    client.watch({ key: 'k' }, { fromRevision: 1 })
+    for (let refusals = 0; refusals < 20; refusals++) {
+      for (let ms = 0; ms < 600 && openWatches().length === 0; ms += 10) await clock.advance(10)
+      assert.equal(openWatches().length, 1)
+      openWatches()[0]!.listener.closed(BROKEN)
+    }
+  })
+
+  it('races the attempts of a watch after silence, and keeps only the one that responds', async () => {
+    const { client, clock, cluster, openWatches } = await behindBalancer()
+    const watch = client.watch({ key: 'k' }, { fromRevision: 1 })
+    await clock.advance(2000)
+    assert.equal(cluster.watches.length, 1)
+    openWatches()[0]!.listener.message(PROGRESS)
+    await clock.advance(7500)
+    const winner = openWatches()[2]!
+    winner.listener.message(PROGRESS)
+    await clock.advance(3000)
+    assert.ok(watch.connected)
+    assert.deepEqual(
+      cluster.watches.filter(({ isOpen }) => isOpen),
+      [winner],
+    )
+  })
+})
