@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
-import { readFileSync, utimesSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import type { IncomingMessage } from 'node:http'
 import { request } from 'node:https'
 import { join } from 'node:path'
@@ -13,10 +13,10 @@ import { openBackup } from '../../src/client/backup.ts'
 import { BalsaClient, type Change } from '../../src/index.ts'
 import { TestCluster, type Flags } from '../../test/support/cluster.ts'
 import { reservePorts } from '../../test/support/ports.ts'
-import { run } from '../../test/support/programs.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { Authority, writeFiles } from '../../test/support/tls/authority.ts'
 import { until } from '../../test/support/until.ts'
+import { PROXIES, type Proxy, recipeOf } from './proxy-recipes.ts'
 import { programOf, ServerProcess } from './servers.ts'
 import type { Checks, Suite } from './suite.ts'
 
@@ -30,89 +30,6 @@ const IDLE_TIMEOUT_SECONDS = 6
 const QUIET_MS = 9000
 
 const MAX_BYTES = 1536 * 1024
-
-/** A proxy's configuration, and how to reload it. */
-interface Running {
-  readonly args: readonly string[]
-  /** Makes the proxy load its new certificate. */
-  renew(pid: number): unknown
-}
-
-interface Proxy {
-  readonly name: string
-  /** The argument that prints the version. */
-  readonly version: string
-  /** The language of its code blocks in docs/deploy.md. */
-  readonly language: string
-  /**
-   * Writes its config files. @param parts the code blocks from docs/deploy.md, with this test's addresses and paths
-   */
-  configure(dir: string, parts: readonly string[]): Running
-}
-
-const PROXIES: readonly Proxy[] = [
-  {
-    name: 'nginx',
-    version: '-v',
-    language: 'nginx',
-    configure(dir, [http]) {
-      const file = join(dir, 'nginx.conf')
-      const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
-        .map((name) => `${name}_temp_path ${join(dir, name)};`)
-        .join('\n')
-      const main = `daemon off;\npid ${join(dir, 'pid')};\n${process.getuid?.() === 0 ? 'user root;' : ''}`
-      writeFileSync(file, `${main}\nevents {}\nhttp {\naccess_log off;\n${paths}\n${http}}\n`)
-      return {
-        args: ['-e', 'stderr', '-p', dir, '-c', file],
-        renew: (pid) => process.kill(pid, 'SIGHUP'),
-      }
-    },
-  },
-  {
-    name: 'haproxy',
-    version: '-v',
-    language: 'haproxy',
-    configure(dir, [text]) {
-      const file = join(dir, 'haproxy.cfg')
-      writeFileSync(file, text!)
-      return { args: ['-W', '-f', file], renew: (pid) => process.kill(pid, 'SIGUSR2') }
-    },
-  },
-  {
-    name: 'caddy',
-    version: 'version',
-    language: 'caddyfile',
-    configure(dir, [text]) {
-      const file = join(dir, 'Caddyfile')
-      const admin = `unix/${join(dir, 'admin')}`
-      writeFileSync(
-        file,
-        `{\nadmin ${admin}\nauto_https disable_redirects\ndefault_bind 127.0.0.1\n}\n${text}`,
-      )
-      return {
-        args: ['run', '--config', file, '--adapter', 'caddyfile'],
-        renew: () =>
-          run('caddy', ['reload', '--force', '--config', file, '--adapter', 'caddyfile', '--address', admin]),
-      }
-    },
-  },
-  {
-    name: 'traefik',
-    version: 'version',
-    language: 'yaml',
-    configure(dir, [own, routes]) {
-      const [file, routesFile] = [join(dir, 'traefik.yaml'), join(dir, 'balsa.yaml')]
-      // Disable update checks and telemetry.
-      const silent = 'global:\n  checkNewVersion: false\n  sendAnonymousUsage: false\n'
-      writeFileSync(file, own!.replace('/etc/traefik/balsa.yaml', routesFile) + silent)
-      writeFileSync(routesFile, routes!)
-      return {
-        args: [`--configFile=${file}`],
-        renew: () => utimesSync(routesFile, new Date(), new Date()),
-      }
-    },
-  },
-]
 
 /** Tests each proxy as configured in docs/deploy.md, with TLS terminated at the proxy and with TLS on both sides. */
 export const proxies: readonly Suite[] = PROXIES.map((proxy) => ({
@@ -156,16 +73,13 @@ async function testProxy(
     ...(areSecure && { tls: { ca: authority.ca } }),
   })
   const addresses = cluster.nodes.map(({ clientAddress }) => clientAddress)
-  const parts = documented(proxy.language, areSecure).map((code) =>
+  const parts = recipeOf(proxy, port!, addresses, areSecure).map((code) =>
     code
-      .replaceAll(/10\.0\.0\.(\d):7001/g, (_, n: string) => addresses[(Number(n) - 1) % addresses.length]!)
       .replaceAll('/etc/ssl/balsa.crt', own.cert)
       .replaceAll('/etc/ssl/balsa.key', own.key)
       .replaceAll('/etc/ssl/balsa.pem', join(dir, 'proxy.pem'))
       .replaceAll('/etc/ssl/ca.crt', own.ca)
-      .replaceAll(/\b1h\b/g, `${IDLE_TIMEOUT_SECONDS}s`)
-      .replace(/^:443 /m, `:${port} `)
-      .replace(/(listen |bind |address: ):?443/, `$1127.0.0.1:${port}`),
+      .replaceAll(/\b1h\b/g, `${IDLE_TIMEOUT_SECONDS}s`),
   )
   const running = proxy.configure(dir, parts)
   using child = new ServerProcess(program, running.args, dir)
@@ -260,22 +174,6 @@ interface Certificate {
   readonly key: string
   readonly ca: string
   readonly serial: string
-}
-
-/** A proxy's code blocks from docs/deploy.md, adjusted for TLS nodes as the table there describes. */
-function documented(language: string, isForTls: boolean): string[] {
-  const page = readFileSync(new URL('../../docs/deploy.md', import.meta.url), 'utf8')
-  const section = page.split(/^## /m).find((part) => part.startsWith('Behind a proxy\n'))!
-  const code = Array.from(section.matchAll(/^```(\w+)\n(.*?)^```$/gms))
-  const parts = code.filter(([, found]) => found === language).map(([, , text]) => text!)
-  assert.ok(parts.length > 0, `docs/deploy.md has no code for ${language}`)
-  if (!isForTls) return parts
-  const rows = Array.from(section.matchAll(/^\| \w+ +\| `([^`]+)` +\| `([^`]+)` +\|$/gm))
-  const changed = parts.map((text) =>
-    rows.reduce((before, [, from, to]) => before.replaceAll(from!, () => to!), text),
-  )
-  assert.notDeepEqual(changed, parts)
-  return changed
 }
 
 /**

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { slowSyncs } from '../../bench/clusters/slow-syncs.ts'
 import type { System } from '../../bench/failover/systems.ts'
 import { until } from '../../test/support/until.ts'
+import { RISE_MS } from '../compat/proxy-recipes.ts'
 import type { Scene } from './scene.ts'
 
 /** Longer than any row. */
@@ -13,15 +14,17 @@ const HANG_MS = 300_000
 const BALLAST_VALUE_BYTES = 128 * 1024
 /** Both systems have closed a silent connection by then, so later entries are not waiting in it. */
 const DISCONNECT_MS = 6000
+const BREAK_MS = 1000
 
 export interface Impairment {
-  /** What `balsa status` must say about the node. */
-  readonly cause: RegExp
+  /** What `balsa status` must say about the node. Absent if no node stays impaired. */
+  readonly cause?: RegExp
+  readonly needsBalancers?: boolean
   /** Smaller sizes, so that a few megabytes have the effect of hundreds. No timeout differs from its default. */
   readonly flags?: Partial<Record<System, string>>
   /** Runs before the clients start. */
   prepare?(scene: Scene): Promise<void>
-  /** Resolves once the impairment is in place. It never ends. */
+  /** Resolves once the impairment is in place. If it has a `cause`, it never ends. */
   begin(scene: Scene): Promise<void> | void
   /** Throws if the impairment has not lasted. */
   confirm?(scene: Scene): void
@@ -86,6 +89,26 @@ const TABLE = {
       assert.doesNotMatch(sinceLastStart, /installed the snapshot|received and saved database snapshot/)
     },
   },
+  unplugged: {
+    cause: /^unreachable/,
+    needsBalancers: true,
+    begin({ entrances, victim }) {
+      victim.signal('SIGSTOP')
+      return entrances.cutOff(victim)
+    },
+  },
+  'rolling-restarts': {
+    needsBalancers: true,
+    async begin(scene) {
+      const nodes = [scene.victim, ...scene.healthy]
+      // Twice, as in an upgrade.
+      for (const node of [...nodes, ...nodes]) {
+        await scene.restart(node)
+        await sleep(RISE_MS)
+      }
+    },
+  },
+  'balancer-restarts': { needsBalancers: true, begin: ({ balancers }) => balancers.interrupt(BREAK_MS) },
 } satisfies Record<string, Impairment>
 
 export type ImpairmentName = keyof typeof TABLE

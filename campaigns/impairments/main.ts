@@ -11,14 +11,17 @@ import { type Need, provide } from '../../scripts/checks/needs.mjs'
 import { build, prepareWorkspace } from '../languages/examples.ts'
 import { buildEtcdGo } from './clients/etcd-go.ts'
 import { exampleOf } from './clients/examples.ts'
+import { type Via, VIAS } from './entrances.ts'
 import { type ImpairmentName, IMPAIRMENTS } from './impairments.ts'
 import type { Assignment } from './row.ts'
 import type { Role } from './scene.ts'
 import {
+  appliesTo,
   type Cell,
   type ClientName,
   CLIENTS,
   hasPassed,
+  isBalanced,
   labelOf,
   type Outcome,
   ROLES,
@@ -38,6 +41,7 @@ interface Options {
   readonly impairments: readonly ImpairmentName[]
   readonly roles: readonly Role[]
   readonly clients: readonly ClientName[]
+  readonly via: readonly Via[]
   readonly parallel: number
   readonly build: boolean
   readonly json?: string
@@ -49,19 +53,26 @@ function selection(name: string, choices: readonly string[]): Option {
     .default(choices, 'all')
 }
 
-function rowsOf(options: Options): Row[] {
-  return options.systems.flatMap((system) => {
-    const clients = options.clients.filter((client) => system === 'balsa' || client === 'etcd-go')
-    if (clients.length === 0) return []
-    return options.impairments.flatMap((impairment) =>
-      options.roles.map((role) => ({ system, impairment, role, clients })),
-    )
-  })
+/** The clients of all balancers share a row. Direct clients need their own, in which the advertised addresses work. */
+function rowsOf({ systems, impairments, roles, clients, via: vias }: Options): Row[] {
+  const all = vias.flatMap((via) => clients.map((client) => ({ client, via })))
+  const groups = [all.filter(({ via }) => via === 'direct'), all.filter(({ via }) => via !== 'direct')]
+  return groups.flatMap((group) =>
+    systems.flatMap((system) =>
+      impairments.flatMap((impairment) => {
+        const columns = group.filter((column) => appliesTo(system, impairment, column))
+        return columns.length === 0 ? [] : roles.map((role) => ({ system, impairment, role, columns }))
+      }),
+    ),
+  )
 }
 
 async function install(rows: readonly Row[], options: Options): Promise<void> {
-  const { clients } = options
+  const columns = rows.flatMap((row) => row.columns)
+  const clients = [...new Set(columns.map(({ client }) => client))]
   const needs: Need[] = ['strace']
+  for (const proxy of ['nginx', 'haproxy'] as const)
+    if (columns.some(({ via }) => via === proxy)) needs.push(proxy)
   if (clients.includes('go')) needs.push('go', 'protoc')
   if (clients.includes('etcd-go')) needs.push('go')
   if (rows.some(({ system }) => system === 'etcd')) needs.push('etcd')
@@ -91,7 +102,7 @@ async function runRow(row: Row, basePort: number, onStarted: () => void): Promis
   onStarted()
 
   const outcome = { row, cells }
-  const name = `${row.system}, ${labelOf(row)}`
+  const name = `${row.system}, ${labelOf(row)}${isBalanced(row) ? ', through balancers' : ''}`
   console.log(hasPassed(outcome) ? `done  ${name}` : `failed: ${name}; the logs are in ${dir}`)
   for (const violation of cells?.flatMap(violationsOf) ?? []) console.log(`      ${violation}`)
   if (hasPassed(outcome)) await rm(dir, { recursive: true })
@@ -124,6 +135,7 @@ const program = new Command('npm run campaign -- impairments')
   .addOption(selection('impairments', Object.keys(IMPAIRMENTS)))
   .addOption(selection('roles', ROLES))
   .addOption(selection('clients', CLIENTS))
+  .addOption(selection('via', VIAS).default(['direct'], 'direct'))
   .option('--parallel <count>', 'the number of rows to run at a time', wholeNumber, 4)
   .option('--no-build', "reuse the examples and etcd's client from the last run")
   .option('--json <file>', 'also write the figure of every call to this file')
@@ -131,7 +143,10 @@ const options = program.parse().opts<Options>()
 const selected = rowsOf(options)
 const rows = selected.filter((row) => whyInapplicable(row) === undefined)
 const notes = [...new Set(selected.flatMap((row) => whyInapplicable(row) ?? []))].join(' ')
-if (rows.length === 0) program.error(`error: no row applies. ${notes || 'Only etcd-go can use etcd.'}`)
+if (rows.length === 0)
+  program.error(
+    `error: no row applies. ${notes || 'See "Impaired nodes" in docs/testing.md for where each client runs.'}`,
+  )
 if (options.parallel < 1 || options.parallel > MAX_PARALLEL)
   program.error(`error: --parallel must be from 1 to ${MAX_PARALLEL}`)
 

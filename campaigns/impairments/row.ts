@@ -8,7 +8,7 @@ import { startCalls, startWaiters, startWatches } from './clients/library.ts'
 import { IMPAIRMENTS } from './impairments.ts'
 import { type Phase, Probes } from './probes.ts'
 import { Scene } from './scene.ts'
-import { BOUNDS_MS, type Cell, type ClientName, type Row } from './table.ts'
+import { boundOf, type Cell, type Column, isBalanced, type Row } from './table.ts'
 
 /** The examples reconnect within a second. */
 const SETTLE_MS = 1500
@@ -24,61 +24,64 @@ export interface Assignment {
 async function measure({ row, dir, basePort }: Assignment): Promise<Cell[]> {
   const impairment = IMPAIRMENTS[row.impairment]
   const flags = impairment.flags?.[row.system]?.split(' ') ?? []
-  await using scene = await Scene.start(row.system, row.role, { dir, basePort, flags })
+  const vias = [...new Set(row.columns.map(({ via }) => via))]
+  await using scene = await Scene.start(row.system, row.role, vias, { dir, basePort, flags })
   await impairment.prepare?.(scene)
   await scene.startTicking()
 
-  const clients = row.clients.map((client) => ({ client, probes: new Probes() }))
-  scene.entrances.steerTo(scene.victim)
-  for (const { client, probes } of clients) await startClient(client, row, scene, probes)
-  scene.entrances.openAll()
+  const clients = row.columns.map((column) => ({ column, probes: new Probes() }))
+  await scene.entrances.steerTo(scene.victim)
+  for (const { column, probes } of clients) await startClient(column, row, scene, probes)
+  await scene.entrances.openAll()
   await scene.restoreRole(row.role)
   process.send!('started')
   await sleep(SETTLE_MS)
 
   for (const { probes } of clients) for (const probe of probes.all) probe.reset()
   await impairment.begin(scene)
-  const durationMs = Math.max(...row.clients.map((client) => BOUNDS_MS[client])) + MARGIN_MS
+  const durationMs = Math.max(...row.columns.map(boundOf)) + MARGIN_MS
   const run = (phase: Phase) =>
-    Promise.all(clients.map(({ client, probes }) => probes.run(phase, BOUNDS_MS[client])))
+    Promise.all(clients.map(({ column, probes }) => probes.run(phase, boundOf(column))))
   await Promise.all([run('impaired'), sleep(durationMs)])
   impairment.confirm?.(scene)
   await run('late')
   await run('reconfiguring')
   for (const node of scene.cluster.nodes) assert.ok(node.isRunning, `${node.id} has exited`)
-  return clients.map(({ client, probes }) => ({
-    client,
+  return clients.map(({ column, probes }) => ({
+    ...column,
     measurements: probes.all.map((probe) => probe.measurement()),
   }))
 }
 
 /** Resolves once the client is using the cluster. */
-async function startClient(client: ClientName, row: Row, scene: Scene, probes: Probes): Promise<void> {
+async function startClient({ client, via }: Column, row: Row, scene: Scene, probes: Probes): Promise<void> {
   switch (client) {
     case 'calls':
-      return startCalls(scene, probes)
+      return startCalls(scene, via, probes)
     case 'watches':
-      return startWatches(scene, probes)
+      return startWatches(scene, via, probes)
     case 'waiters':
-      return startWaiters(scene, probes)
+      return startWaiters(scene, via, probes)
     case 'commands':
-      return startCommands(scene, probes)
+      return startCommands(scene, via, probes)
     case 'status':
-      return startStatus(scene, probes, IMPAIRMENTS[row.impairment].cause)
+      return startStatus(scene, via, probes, IMPAIRMENTS[row.impairment].cause!)
     case 'etcd-go':
-      return startEtcdGo(scene, probes)
+      return startEtcdGo(scene, via, probes)
     default:
-      return startExample(scene, probes, client)
+      return startExample(scene, via, probes, client)
   }
 }
 
+const assignment = JSON.parse(process.argv[2]!) as Assignment
+
 // The library starts at a random endpoint. This makes it the first of up to four, which is the impaired node.
 const { random } = Math
-Math.random = () => random() / 4
+if (!isBalanced(assignment.row)) Math.random = () => random() / 4
 
 // Mapping the stack of each error would take CPU time from the relays.
 process.setSourceMapsEnabled(false)
 // Without a handler, there would be no exit event, which ends the nodes.
 for (const event of ['SIGINT', 'SIGTERM', 'disconnect']) process.once(event, () => process.exit(1))
-const cells = await measure(JSON.parse(process.argv[2]!) as Assignment)
+const cells = await measure(assignment)
 process.send!(cells, () => process.exit(0))

@@ -7,11 +7,13 @@ import { ETCD_KV, type NodeProcess } from '../../bench/clusters/node.ts'
 import type { System } from '../../bench/failover/systems.ts'
 import { BalsaClient } from '../../src/index.ts'
 import { until } from '../../test/support/until.ts'
-import { type Entrance, Entrances } from './entrances.ts'
+import { Balancers } from './balancers.ts'
+import { DirectEntrances, type Entrance, type Entrances, type Via } from './entrances.ts'
 
 const TICK_MS = 500
 const POLL_MS = 50
 const ATTEMPT_MS = 1000
+const START_MS = 60_000
 
 /** For the locks of {@link Scene.control}, which are not under test. */
 export const LONG_LEASE = Object.freeze({ ttlMs: 300_000 })
@@ -28,6 +30,7 @@ export class Scene implements AsyncDisposable {
   readonly control: BalsaClient
   readonly cleanups: AsyncDisposable[] = []
   readonly #ended = new AbortController()
+  #restarting: string | undefined
 
   private constructor(cluster: Cluster, entrances: Entrances, victim: NodeProcess) {
     this.cluster = cluster
@@ -39,9 +42,14 @@ export class Scene implements AsyncDisposable {
     process.once('exit', () => this.#ended.abort())
   }
 
-  static async start(system: System, role: Role, given: ClusterOptions): Promise<Scene> {
+  static async start(
+    system: System,
+    role: Role,
+    vias: readonly Via[],
+    given: ClusterOptions,
+  ): Promise<Scene> {
     const options = { ...given, nodes: role === 'replica' ? 4 : 3, hasNetwork: true }
-    const [cluster, entrances] = await (system === 'balsa' ? openBalsa(options) : openEtcd(options))
+    const [cluster, entrances] = await (system === 'balsa' ? openBalsa(options, vias) : openEtcd(options))
     const leader = await cluster.leader()
     const victim = role === 'leader' ? leader : cluster.nodes.findLast((node) => node !== leader)!
     const scene = new Scene(cluster, entrances, victim)
@@ -55,9 +63,14 @@ export class Scene implements AsyncDisposable {
     return this.#ended.signal
   }
 
-  /** All nodes, the impaired one first. */
-  endpoints(entrance?: Entrance): string[] {
-    return [this.victim, ...this.healthy].map(({ id }) => this.entrances.addressOf(id, entrance))
+  get balancers(): Balancers {
+    assert.ok(this.entrances instanceof Balancers, 'this row has no balancers')
+    return this.entrances
+  }
+
+  /** A balancer, or all nodes, the impaired one first. */
+  endpoints(via: Via, entrance?: Entrance): string[] {
+    return this.entrances.endpointsOf([this.victim, ...this.healthy], via, entrance)
   }
 
   /** Keeps writing the time to the key `tick`. A hung disk shows only if there is something to write. */
@@ -85,6 +98,17 @@ export class Scene implements AsyncDisposable {
     })
   }
 
+  /** Stops a node gracefully, and resolves once it serves again. */
+  async restart(node: NodeProcess): Promise<void> {
+    this.#restarting = node.id
+    await node.stop('SIGTERM')
+    await this.balancers.refuseDuring(node, () => {
+      this.cluster.start(node)
+      return node.serving(START_MS)
+    })
+    this.#restarting = undefined
+  }
+
   /** Moves the leadership back if it has moved while the clients started. */
   async restoreRole(role: Role): Promise<void> {
     const hasRole = async () => ((await this.cluster.leader()) === this.victim) === (role === 'leader')
@@ -100,7 +124,8 @@ export class Scene implements AsyncDisposable {
   }
 
   #attempt<Response extends object>(method: string, request: object): Promise<Response> {
-    return this.healthy[0]!.client.call<Response>(ETCD_KV[method]!, request, ATTEMPT_MS)
+    const { client } = this.healthy.find(({ id }) => id !== this.#restarting)!
+    return client.call<Response>(ETCD_KV[method]!, request, ATTEMPT_MS)
   }
 }
 
@@ -109,7 +134,7 @@ export function nice(command: readonly string[]): string[] {
   return ['nice', '-n', '5', ...command]
 }
 
-async function openBalsa(options: ClusterOptions): Promise<[Cluster, Entrances]> {
+async function openBalsa(options: ClusterOptions, vias: readonly Via[]): Promise<[Cluster, Entrances]> {
   const launcher = (id: string, command: readonly string[]): string[] => {
     const from = cluster.nodes.find((node) => node.id === id)!
     const peers = cluster.nodes.map((to) => `${to.id}=${cluster.network.linkAddress(from, to)}`)
@@ -121,11 +146,13 @@ async function openBalsa(options: ClusterOptions): Promise<[Cluster, Entrances]>
     )
   }
   const cluster = await BalsaCluster.create({ ...options, launcher })
-  const entrances = await Entrances.create(cluster.nodes)
+  const entrances: Entrances = vias.includes('direct')
+    ? await DirectEntrances.create(cluster.nodes)
+    : await Balancers.create(cluster.nodes, vias)
   return [await cluster.startAll(), entrances]
 }
 
 async function openEtcd(options: ClusterOptions): Promise<[Cluster, Entrances]> {
   const cluster = await startEtcd({ ...options, launcher: (_id, command) => nice(command) })
-  return [cluster, await Entrances.create(cluster.nodes)]
+  return [cluster, await DirectEntrances.create(cluster.nodes)]
 }

@@ -1,14 +1,16 @@
 import { markdownTable } from '../../bench/all/page.ts'
 import type { System } from '../../bench/failover/systems.ts'
-import type { ImpairmentName } from './impairments.ts'
+import type { Via } from './entrances.ts'
+import { type ImpairmentName, IMPAIRMENTS } from './impairments.ts'
 import type { Measurement } from './probes.ts'
 import type { Role } from './scene.ts'
 
 const OWN_BOUND_MS = 12_000
+const BALANCED_BOUND_MS = 15_000
 const BEYOND_KEEPALIVE_MS = 15_000
 
 /** The longest wait that each client may see. A keepalive is the time before a ping, plus the ping's timeout. */
-export const BOUNDS_MS = Object.freeze({
+const BOUNDS_MS = Object.freeze({
   calls: OWN_BOUND_MS,
   watches: OWN_BOUND_MS,
   waiters: OWN_BOUND_MS,
@@ -25,15 +27,31 @@ export type ClientName = keyof typeof BOUNDS_MS
 export const CLIENTS = Object.freeze(Object.keys(BOUNDS_MS) as ClientName[])
 export const ROLES: readonly Role[] = Object.freeze(['leader', 'follower', 'replica'])
 
+/**
+ * The clients behind each balancer. They share a cluster, so those with fixed keys appear once. Other gRPC clients
+ * need health checks: see "Behind a proxy" in docs/deploy.md.
+ */
+const CLIENTS_VIA: Readonly<Record<Via, readonly ClientName[]>> = {
+  direct: CLIENTS,
+  tcp: ['calls', 'watches', 'waiters', 'commands', 'status'],
+  nginx: ['calls', 'watches', 'waiters'],
+  haproxy: ['calls', 'watches', 'waiters', 'grpc-js', 'etcd-go'],
+}
+
+export interface Column {
+  readonly client: ClientName
+  readonly via: Via
+}
+
 export interface Row {
   readonly system: System
   readonly impairment: ImpairmentName
   readonly role: Role
-  readonly clients: readonly ClientName[]
+  /** Either all are direct, or none is. */
+  readonly columns: readonly Column[]
 }
 
-export interface Cell {
-  readonly client: ClientName
+export interface Cell extends Column {
   readonly measurements: readonly Measurement[]
 }
 
@@ -43,7 +61,28 @@ export interface Outcome {
   readonly cells: readonly Cell[] | undefined
 }
 
-export function whyInapplicable({ system, impairment, role }: Row): string | undefined {
+export function boundOf({ client, via }: Column): number {
+  return via === 'direct' ? BOUNDS_MS[client] : Math.max(BOUNDS_MS[client], BALANCED_BOUND_MS)
+}
+
+export function isBalanced({ columns }: Row): boolean {
+  return columns.some(({ via }) => via !== 'direct')
+}
+
+export function appliesTo(system: System, impairment: ImpairmentName, { client, via }: Column): boolean {
+  if (system === 'etcd') return client === 'etcd-go' && via === 'direct'
+  // Through a balancer, `status` has the view of the cluster, in which a node without clients is healthy.
+  const isHidden = via !== 'direct' && impairment === 'cut-from-clients'
+  if (client === 'status' && (isHidden || IMPAIRMENTS[impairment].cause === undefined)) return false
+  return CLIENTS_VIA[via].includes(client)
+}
+
+export function whyInapplicable(row: Row): string | undefined {
+  const { system, impairment, role } = row
+  const { cause, needsBalancers } = IMPAIRMENTS[impairment]
+  if (needsBalancers && !isBalanced(row)) return 'Unplugging and restarts run only through balancers.'
+  if (isBalanced(row) && role === 'replica') return 'The balancers have only the three voters.'
+  if (cause === undefined && role !== 'leader') return 'Restarts affect all roles, and run as the leader.'
   if (impairment === 'snapshot' && role === 'leader') return 'A leader receives no snapshot.'
   if (system === 'etcd' && role === 'replica')
     return 'etcd has no read replicas: its learners refuse most calls.'
@@ -54,12 +93,17 @@ export function labelOf({ impairment, role }: Row): string {
   return `${impairment}, ${role}`
 }
 
+function nameOf({ client, via }: Column): string {
+  return via === 'direct' ? client : `${client} via ${via}`
+}
+
 /** One line for each call that failed or exceeded its bound. */
-export function violationsOf({ client, measurements }: Cell): string[] {
-  return measurements.flatMap((measurement) => {
+export function violationsOf(cell: Cell): string[] {
+  const client = nameOf(cell)
+  return cell.measurements.flatMap((measurement) => {
     const { name, ms, error } = measurement
     if (error !== undefined) return `${client}: ${name}: ${error.trim().replaceAll('\n', ' ')}`
-    const bound = BOUNDS_MS[client]
+    const bound = boundOf(cell)
     return ms > bound
       ? `${client}: ${name}: waited ${secondsOf(measurement)} s; the bound is ${bound / 1000} s`
       : []
@@ -78,9 +122,9 @@ export function tableOf(outcomes: readonly Outcome[]): string {
   for (const { row, cells } of outcomes) {
     const line = lines.get(labelOf(row)) ?? new Map<string, string>()
     lines.set(labelOf(row), line)
-    for (const client of row.clients) {
+    for (const client of row.columns.map(nameOf)) {
       const column = row.system === 'etcd' ? `${client} on etcd` : client
-      const cell = cells?.find((each) => each.client === client)
+      const cell = cells?.find((each) => nameOf(each) === client)
       columns.add(column)
       line.set(column, cell === undefined ? '**not run**' : textOf(cell))
     }

@@ -9,10 +9,15 @@ import { Probe } from '../../campaigns/impairments/probes.ts'
 import { hasPassed, type Outcome, type Row, tableOf } from '../../campaigns/impairments/table.ts'
 import { COMMANDS } from '../../src/cli/program.ts'
 
-const ROW: Row = { system: 'balsa', impairment: 'paused', role: 'leader', clients: ['watches'] }
+const ROW: Row = {
+  system: 'balsa',
+  impairment: 'paused',
+  role: 'leader',
+  columns: [{ client: 'watches', via: 'direct' }],
+}
 
 function outcomeOf(probe: Probe, row = ROW): Outcome {
-  return { row, cells: [{ client: 'watches', measurements: [probe.measurement()] }] }
+  return { row, cells: [{ ...row.columns[0]!, measurements: [probe.measurement()] }] }
 }
 
 describe('the table of impairments', () => {
@@ -55,6 +60,20 @@ describe('the table of impairments', () => {
     assert.equal(hasPassed(outcomeOf(probe)), false)
     assert.equal(hasPassed(outcomeOf(probe, { ...ROW, system: 'etcd' })), true)
     assert.equal(tableOf([outcomeOf(probe)]).split('\n')[2], '| paused, leader | **> 30** |')
+  })
+
+  it('gives a watch through a balancer 15 seconds', (t) => {
+    let now = 1000
+    t.mock.method(Date, 'now', () => now)
+    const row: Row = { ...ROW, columns: [{ client: 'watches', via: 'nginx' }] }
+    const probe = new Probe('watch')
+    probe.reached(now)
+    now += 15_000
+    assert.equal(hasPassed(outcomeOf(probe, row)), true)
+    assert.equal(hasPassed(outcomeOf(probe)), false)
+    now += 1
+    assert.equal(hasPassed(outcomeOf(probe, row)), false)
+    assert.match(tableOf([outcomeOf(probe, row)]), /watches via nginx/)
   })
 
   it('fails a call that has failed once, and a row that did not run', async () => {

@@ -15,6 +15,9 @@ export const SEQUENCES: readonly (readonly string[])[] = [
   ['user add ann --no-password', 'role add web', 'user grant ann web', 'user delete ann'],
 ]
 
+/** Their result depends on the node that a balancer picks. */
+export const DIRECT_ONLY: readonly string[] = ['health', 'log-level info --node {healthy}']
+
 /** These change the roles, so they come after all others. */
 export const LAST_SEQUENCE: readonly string[] = ['transfer-leader {healthy}', 'members remove {victim}']
 

@@ -8,9 +8,10 @@ import { problemsOf } from '../../../src/health/problems.ts'
 import { BalsaClient, type ClusterStatus } from '../../../src/index.ts'
 import { type FakeWorld, fakeWorld } from '../../../test/cli/support/fake-context.ts'
 import { until } from '../../../test/support/until.ts'
+import type { Via } from '../entrances.ts'
 import type { Probes } from '../probes.ts'
 import { LONG_LEASE, type Scene } from '../scene.ts'
-import { EXIT_CODES, LAST_SEQUENCE, SEQUENCES, WAITING_COMMANDS } from './command-lines.ts'
+import { DIRECT_ONLY, EXIT_CODES, LAST_SEQUENCE, SEQUENCES, WAITING_COMMANDS } from './command-lines.ts'
 
 const POLL_MS = 100
 const STATUS_PAUSE_MS = 500
@@ -19,7 +20,7 @@ const COMMAND_PAUSE_MS = 1000
 /** A slow command opens further connections, so many at a time keep a busy machine from recovering. */
 const COMMAND_LANES = 3
 
-export async function startCommands(scene: Scene, probes: Probes): Promise<void> {
+export async function startCommands(scene: Scene, via: Via, probes: Probes): Promise<void> {
   const dir = dirname(scene.victim.dataDir)
   await scene.control.put('seed/key', 'value')
   const lease = await scene.control.lease(LONG_LEASE)
@@ -31,10 +32,14 @@ export async function startCommands(scene: Scene, probes: Probes): Promise<void>
   }
   const runSequence = async (lines: readonly string[], pauseMs: number): Promise<void> => {
     for (const line of lines) {
+      if (via !== 'direct' && DIRECT_ONLY.includes(line)) continue
       const args = line
         .split(' ')
         .map((word) => word.replace(/\{(\w+)\}/, (_, name: string) => values[name]!))
-      await Promise.all([probes.add(line).time(() => balsa(scene, args, EXIT_CODES[line])), sleep(pauseMs)])
+      await Promise.all([
+        probes.add(line).time(() => balsa(scene, via, args, EXIT_CODES[line])),
+        sleep(pauseMs),
+      ])
     }
   }
   const remaining = SEQUENCES.values()
@@ -44,14 +49,14 @@ export async function startCommands(scene: Scene, probes: Probes): Promise<void>
     })
   probes.schedule('reconfiguring', () => runSequence(LAST_SEQUENCE, 0))
 
-  const { stdout } = keepRunning(scene, probes, ['watch', 'tick'])
+  const { stdout } = keepRunning(scene, via, probes, ['watch', 'tick'])
   await stdout.waitFor(/\d{13}/)
   probes.follow('watch', setInterval(POLL_MS), () => stdout.text.match(/\d{13}/g)?.at(-1))
 
   for (const command of WAITING_COMMANDS) {
     const hold = (name: string): (() => Promise<unknown>) => {
       const file = join(dir, name)
-      keepRunning(scene, probes, [
+      keepRunning(scene, via, probes, [
         command,
         name,
         '--',
@@ -71,9 +76,9 @@ export async function startCommands(scene: Scene, probes: Probes): Promise<void>
 }
 
 /** `balsa status` must come to name the node and the cause, and in the end must find the others serving. */
-export function startStatus(scene: Scene, probes: Probes, cause: RegExp): void {
+export function startStatus(scene: Scene, via: Via, probes: Probes, cause: RegExp): void {
   const check = async (): Promise<ClusterStatus> => {
-    const status = JSON.parse(await balsa(scene, ['status', '--json'])) as ClusterStatus
+    const status = JSON.parse(await balsa(scene, via, ['status', '--json'])) as ClusterStatus
     const problems = problemsOf(status)
     assert.ok(
       problems.some(
@@ -92,9 +97,9 @@ export function startStatus(scene: Scene, probes: Probes, cause: RegExp): void {
   })
 }
 
-function terminalOf(scene: Scene): FakeWorld {
+function terminalOf(scene: Scene, via: Via): FakeWorld {
   return fakeWorld({
-    env: { BALSA_ENDPOINTS: scene.endpoints().join() },
+    env: { BALSA_ENDPOINTS: scene.endpoints(via).join() },
     // Only the shell reads it.
     stdin: 'get tick\n',
     connect: async (options) => new BalsaClient(options),
@@ -102,8 +107,8 @@ function terminalOf(scene: Scene): FakeWorld {
   })
 }
 
-async function balsa(scene: Scene, args: readonly string[], expectedCode = 0): Promise<string> {
-  const terminal = terminalOf(scene)
+async function balsa(scene: Scene, via: Via, args: readonly string[], expectedCode = 0): Promise<string> {
+  const terminal = terminalOf(scene, via)
   const code = await terminal.run(...args)
   if (code !== expectedCode)
     throw new Error(`exited with ${code}: ${terminal.stderr.text || terminal.stdout.text.slice(-300)}`)
@@ -111,8 +116,8 @@ async function balsa(scene: Scene, args: readonly string[], expectedCode = 0): P
 }
 
 /** Starts a command that must not exit. */
-function keepRunning(scene: Scene, probes: Probes, args: readonly string[]): FakeWorld {
-  const terminal = terminalOf(scene)
+function keepRunning(scene: Scene, via: Via, probes: Probes, args: readonly string[]): FakeWorld {
+  const terminal = terminalOf(scene, via)
   const probe = probes.add(args.slice(0, 2).join(' '))
   void terminal.run(...args).then((code) => probe.fail(`exited with ${code}: ${terminal.stderr.text}`))
   return terminal

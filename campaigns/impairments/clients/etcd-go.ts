@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { ROOT } from '../../../scripts/checks/needs.mjs'
 import { until } from '../../../test/support/until.ts'
+import type { Via } from '../entrances.ts'
 import type { Probes } from '../probes.ts'
 import type { Scene } from '../scene.ts'
 
@@ -23,10 +24,10 @@ export function buildEtcdGo(): void {
 }
 
 /** Its calls may fail. The figure for `Put` and `Get` is how long some of them do. */
-export async function startEtcdGo(scene: Scene, probes: Probes): Promise<void> {
+export async function startEtcdGo(scene: Scene, via: Via, probes: Probes): Promise<void> {
   await scene.put(BLOCKER, Buffer.alloc(0))
   // It exits when its input closes with this process.
-  const child = spawn(PROGRAM, scene.endpoints(), { stdio: ['pipe', 'pipe', 'inherit'] })
+  const child = spawn(PROGRAM, scene.endpoints(via), { stdio: ['pipe', 'pipe', 'inherit'] })
   const continuous = new Map(CONTINUOUS_CALLS.map((call) => [call, probes.add(call)]))
   const seen = new Set<string>()
   const locked = new Promise<void>((resolve) => {

@@ -7,6 +7,7 @@ import { createServer } from 'node:tls'
 import { Authority, writeFiles } from '../../../test/support/tls/authority.ts'
 import { type Example, EXAMPLES } from '../../languages/examples.ts'
 import { Program, type Variables } from '../../languages/program.ts'
+import type { Via } from '../entrances.ts'
 import type { Probes } from '../probes.ts'
 import { LONG_LEASE, nice, type Scene } from '../scene.ts'
 
@@ -17,9 +18,9 @@ export function exampleOf(client: string): Example | undefined {
 }
 
 /** One program counts, one holds a job throughout, and one waits for a job. They exit with 1 if they lose a lease. */
-export async function startExample(scene: Scene, probes: Probes, client: string): Promise<void> {
+export async function startExample(scene: Scene, via: Via, probes: Probes, client: string): Promise<void> {
   const example = exampleOf(client)!
-  const env = await terminateTls(scene, client)
+  const env = await terminateTls(scene, via, client)
   const start = (program: 'counter' | 'job', ...args: string[]): Program =>
     new Program(nice([...example.command(program), ...args]), example.dir, env, scene.signal)
 
@@ -50,7 +51,7 @@ export async function startExample(scene: Scene, probes: Probes, client: string)
  * The examples require TLS, but at the nodes, the handshakes of all other clients would take too much CPU time. The
  * bytes pass unchanged, so pings still go all the way.
  */
-async function terminateTls(scene: Scene, name: string): Promise<Variables> {
+async function terminateTls(scene: Scene, via: Via, name: string): Promise<Variables> {
   const authority = await Authority.create()
   const files = await writeFiles(
     dirname(scene.victim.dataDir),
@@ -65,7 +66,7 @@ async function terminateTls(scene: Scene, name: string): Promise<Variables> {
     noDelay: true,
   }
   const endpoints = []
-  for (const endpoint of scene.endpoints('steered')) {
+  for (const endpoint of scene.endpoints(via, 'steered')) {
     const target = { host: HOST, port: Number(endpoint.split(':')[1]), noDelay: true }
     const server = createServer(options, (socket) => void pipeline(socket, connect(target), socket, () => {}))
     await once(server.listen(0, HOST), 'listening')

@@ -1,0 +1,75 @@
+import { dirname, join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { NodeProcess } from '../../bench/clusters/node.ts'
+import { reservePorts } from '../../test/support/ports.ts'
+import { PlaintextProxy, RISE_MS } from '../compat/proxy-recipes.ts'
+import type { Entrances, Via } from './entrances.ts'
+import { dropHandshakes, Forwarder } from './forwarder.ts'
+
+type Balancer = Forwarder | PlaintextProxy
+
+/** Each client knows only the address of its balancer, and connections to the advertised addresses time out. */
+export class Balancers implements Entrances {
+  readonly #advertised = new Map<string, number>()
+  /** The links from all balancers to each node. */
+  readonly #links = new Map<NodeProcess, Forwarder>()
+  readonly #balancers = new Map<Via, Balancer>()
+
+  static async create(nodes: readonly NodeProcess[], names: readonly Via[]): Promise<Balancers> {
+    const created = new Balancers()
+    const ports = await reservePorts(nodes.length)
+    await dropHandshakes(ports)
+    for (const [i, node] of nodes.entries()) {
+      created.#advertised.set(node.id, ports[i]!)
+      created.#links.set(node, await Forwarder.start([node.address]))
+    }
+    const targets = [...created.#links.values()].map(({ address }) => address)
+    for (const name of names) {
+      const dir = join(dirname(nodes[0]!.dataDir), name)
+      const starting = name === 'tcp' ? Forwarder.start(targets) : PlaintextProxy.start(name, targets, dir)
+      created.#balancers.set(name, await starting)
+    }
+    return created
+  }
+
+  addressOf(id: string): string {
+    return `127.0.0.1:${this.#advertised.get(id)}`
+  }
+
+  endpointsOf(_nodes: readonly NodeProcess[], via: Via): string[] {
+    return [this.#balancers.get(via)!.address]
+  }
+
+  async steerTo(node: NodeProcess): Promise<void> {
+    for (const [other, link] of this.#links) if (other !== node) link.close()
+    // The health checks failed while the nodes were starting.
+    await sleep(RISE_MS)
+  }
+
+  async openAll(): Promise<void> {
+    for (const link of this.#links.values()) await link.open()
+    await sleep(RISE_MS)
+  }
+
+  cutOff(node: NodeProcess): Promise<void> {
+    return this.#links.get(node)!.unplug()
+  }
+
+  /** Refuses connections to a node while `task` runs, as the port of a stopped node does. */
+  async refuseDuring(node: NodeProcess, task: () => Promise<void>): Promise<void> {
+    const link = this.#links.get(node)!
+    link.close()
+    await task()
+    await link.open()
+  }
+
+  /** Stops each balancer for this long. */
+  async interrupt(ms: number): Promise<void> {
+    const restart = async (balancer: Balancer): Promise<void> => {
+      await balancer.close()
+      await sleep(ms)
+      await balancer.open()
+    }
+    await Promise.all([...this.#balancers.values()].map(restart))
+  }
+}
