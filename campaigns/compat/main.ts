@@ -6,6 +6,7 @@
 //   etcd3gw, tooz                    the test suites of these OpenStack libraries
 //   patroni                          a PostgreSQL switchover and failover
 //   nginx, haproxy, caddy, traefik   the proxy configurations in docs/deploy.md
+//   proxy-failures                   those configurations, during elections and with failed nodes
 //   prometheus                       Balsa's alerts and dashboard queries
 //   etcd-alerts                      etcd's alerts and dashboard
 //   minio, seaweedfs                 the archive, under load and crashes
@@ -34,12 +35,14 @@ import { kubernetesRestarts } from './kubernetes-restarts.ts'
 import { patroni } from './patroni.ts'
 import { etcdAlerts, prometheus } from './prometheus.ts'
 import { proxies } from './proxies.ts'
+import { proxyFailures } from './proxy-failures.ts'
 import { etcd3gw, tooz } from './python.ts'
 import { Checks, MissingDependencyError, type Suite } from './suite.ts'
 
 const SUITES: readonly Suite[] = [
   ...[gateway, etcd3, etcd3AtFollower, etcd3gw, tooz, patroni],
   ...proxies,
+  proxyFailures,
   prometheus,
   etcdAlerts,
   minio,
@@ -56,7 +59,7 @@ const program = new Command('npm run campaign -- compat')
   .option('--all', 'run all suites')
   .addHelpText(
     'after',
-    `\nThey need:\n${SUITES.map(({ name, needs }) => `  ${name.padEnd(11)} ${needs}`).join('\n')}`,
+    `\nThey need:\n${SUITES.map(({ name, needs }) => `  ${name.padEnd(14)} ${needs}`).join('\n')}`,
   )
 program.parse()
 const { all = false } = program.opts<{ all?: boolean }>()

@@ -162,6 +162,8 @@ async function testProxy(
     await using another = newClient()
     await until('a response from the proxy', async () => {
       const [first] = (await another.status({ timeoutMs: 5000 })).nodes
+      // HAProxy forwards TCP, so it can only close the connection.
+      if (proxy.name === 'haproxy') return first!.health.startsWith('unreachable')
       return /HTTP status 50[234]/.test(first!.health)
     })
   })

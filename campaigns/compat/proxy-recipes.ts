@@ -124,7 +124,7 @@ function documented(language: string, isForTls: boolean): string[] {
 function withoutTls(code: string): string {
   return code
     .replace(' ssl http2', ' http2')
-    .replace(/ ssl crt .*/, ' proto h2')
+    .replace(/ ssl crt .*/, '')
     .replace(/^tls:\n( .*\n)+/, '')
     .replaceAll(/^ +(ssl_certificate|tls).*\n/gm, '')
 }
