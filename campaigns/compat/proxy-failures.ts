@@ -208,7 +208,10 @@ interface Waiter {
   call(): Promise<status>
 }
 
-async function startWaiter({ cluster: { client }, grpc }: Route, api: keyof typeof LOCK): Promise<Waiter> {
+async function startWaiter(
+  { cluster: { client }, grpc, proxy }: Route,
+  api: keyof typeof LOCK,
+): Promise<Waiter> {
   const lease = await client.lease(LONG_LEASE)
   const name = `awaited/${lease.id}`
   const blocker = await client.lock(name, LONG_LEASE)
@@ -219,7 +222,11 @@ async function startWaiter({ cluster: { client }, grpc }: Route, api: keyof type
       ({ code }: ServiceError) => code,
     )
   const ended = call()
-  await until('the waiter', async () => (await client.count({ prefix: `${name}/` })) === 2)
+  await until(
+    `the waiter behind ${proxy.name}`,
+    async () => (await client.count({ prefix: `${name}/` })) === 2,
+    { evidence: () => proxy.log },
+  )
   return { name, blocker, ended, call }
 }
 

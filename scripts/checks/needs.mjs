@@ -14,7 +14,7 @@ const TOOLS = join(ROOT, '.cache', 'tools')
 /** For each need: the program that shows that it is met, and the packages that have it. */
 const PACKAGES = {
   age: { program: 'age', debian: 'age' },
-  caddy: { program: 'caddy', debian: 'caddy' },
+  caddy: { program: 'caddy', conda: 'caddy' },
   chromium: { program: 'chromium', debian: 'chromium' },
   go: { program: 'go', conda: 'go' },
   grpcurl: { program: 'grpcurl', conda: 'grpcurl=1.9.3' },

@@ -158,6 +158,13 @@ export const PATHS = {
     'examples/',
     '!examples/service/',
   ],
+  balancers: [
+    'campaigns/impairments/',
+    'docs/deploy.md',
+    'src/client/dispatch/',
+    'src/client/watch.ts',
+    'src/client/cluster-call.ts',
+  ],
   'compare-etcd': ['campaigns/compare-etcd/', ...ETCD_API, 'src/kv/', 'src/watch/'],
   'move-etcd': ['campaigns/move-etcd/', ...RECOVERY_COMMANDS, 'src/backup/etcd-snapshot/'],
   interop: ['campaigns/interop/', 'src/rpc/', 'protos/', 'src/server/reflection.ts'],
