@@ -1,19 +1,13 @@
 import type { Command } from 'commander'
-import { setTimeout as sleep } from 'node:timers/promises'
-import {
-  BalsaError,
-  diagnosisOf,
-  OutcomeUnknownError,
-  UnavailableError,
-  InvalidArgumentError,
-} from '../errors.ts'
-import { accessAdvice } from './output/access-advice.ts'
+import { BalsaError, OutcomeUnknownError, UnavailableError } from '../errors.ts'
+import { isRunning } from '../health/missing-status.ts'
 import { type CliClient, writeRaw, type Invocation, write } from './context.ts'
 import { escapeField } from './output/escape.ts'
 import { endpointsWarning, globalOptions, type GlobalOptions } from './global-options.ts'
+import type { EndedCall } from '../client/monitoring/hooks.ts'
 import type { Logger } from '../client/monitoring/reporter.ts'
 import type { ClusterStatus } from '../client/status.ts'
-import { messageOf } from './failure.ts'
+import { checkMajority } from './majority-check.ts'
 import { checkPrefixes } from './mistakes.ts'
 
 /** Passed to the action of every command that connects to a cluster. */
@@ -21,6 +15,8 @@ export interface Call {
   readonly invocation: Invocation
   readonly client: CliClient
   readonly options: GlobalOptions
+  /** Reports progress that was made without `client`. */
+  readonly progressed?: () => void
 }
 
 /** These move much data, so they slow down to a rate limit instead of timing out. */
@@ -38,7 +34,8 @@ const BULK_COMMANDS: ReadonlySet<string> = new Set([
 
 /**
  * Runs an action with a client, always closes the client, and stores the exit code in the invocation. Reports early
- * if a majority of nodes is unreachable, and then also aborts the action, unless the user set a timeout.
+ * if a majority of the voters is unreachable, and then also aborts the action, unless it has made progress or the user
+ * set a timeout.
  */
 export async function withClient(
   command: Command,
@@ -55,6 +52,16 @@ export async function withClient(
   const isRangeRead = command.name() === 'get' && command.getOptionValue('prefix') !== undefined
   const isBulk = isRangeRead || BULK_COMMANDS.has(command.name())
   const bulk = isBulk && !options.isTimeoutGiven && { waitForRateLimit: true }
+  let problem: UnavailableError | undefined
+  // The shell's client does not report its calls, so a bulk command there may be half done.
+  let hasProgressed = isBulk && context.shellClient !== undefined
+  const progressed = (): void => {
+    hasProgressed = true
+    problem = undefined
+  }
+  const onEnd = (call: EndedCall): void => {
+    if (call.outcome === 'OK' && call.name !== 'status') progressed()
+  }
   const client =
     context.shellClient ??
     (await context.connect({
@@ -63,16 +70,16 @@ export async function withClient(
       tls,
       login,
       name,
+      hooks: { onEnd },
       ...bulk,
       ...(logger && !options.json && { logger }),
     }))
   const finished = new AbortController()
   const noMajority = new AbortController()
-  let problem: UnavailableError | undefined
   const majorityCheck = checkMajority(client, finished.signal).then(async (found) => {
     if (found === undefined || finished.signal.aborted) return
     problem = found
-    if (!options.isTimeoutGiven) noMajority.abort(found)
+    if (!options.isTimeoutGiven && !hasProgressed) noMajority.abort(found)
     else if (!options.json) await write(context.stderr, `balsa: ${found.message}; still trying\n`)
   })
   try {
@@ -80,6 +87,7 @@ export async function withClient(
       invocation,
       client,
       options: { ...options, signal: noMajority.signal },
+      progressed,
     })
   } catch (error) {
     throw problem === undefined ? error : withClusterProblem(error, problem)
@@ -121,6 +129,15 @@ export async function statusWithLeader({ client, options }: Call): Promise<Clust
     : status
 }
 
+/** Like `statusWithLeader`, but throws if there is a running leader whose status is not available from here. */
+export async function requireLeaderStatus(call: Call): Promise<ClusterStatus> {
+  const status = await statusWithLeader(call)
+  const leader = status.nodes.find(({ id }) => id === status.leader)
+  if (leader !== undefined && !leader.reachable && isRunning(leader))
+    throw new UnavailableError(`this needs the leader, ${leader.id}, which is ${leader.health}`)
+  return status
+}
+
 /** Prints the result as one line of JSON with `--json`, otherwise prints the message. */
 export async function printResult(call: Call, result: unknown, message: string): Promise<void> {
   const text = call.options.json ? JSON.stringify(result) : message
@@ -156,58 +173,4 @@ export async function suggestPrefix(
   } catch (error) {
     if (!(error instanceof BalsaError)) throw error
   }
-}
-
-/** Delays before the first check and between the first and second checks, in milliseconds. */
-const FIRST_CHECK_MS = 1000
-const SECOND_CHECK_MS = 700
-
-/** Timeout for a node to respond to a check, in milliseconds. */
-const CHECK_TIMEOUT_MS = 1500
-
-/**
- * Checks whether a slow call can succeed at all. Nodes may be briefly unreachable, so a problem counts only if both
- * checks find one.
- *
- * @param signal cancels the checks
- * @returns why a majority is unreachable, or that no endpoint is a client address. Undefined if a majority
- *   is reachable or the checks were canceled
- */
-async function checkMajority(client: CliClient, signal: AbortSignal): Promise<UnavailableError | undefined> {
-  try {
-    await sleep(FIRST_CHECK_MS, undefined, { signal })
-    const first = problemOf(await client.status({ timeoutMs: CHECK_TIMEOUT_MS }))
-    if (first === undefined) return undefined
-    await sleep(SECOND_CHECK_MS, undefined, { signal })
-    return problemOf(await client.status({ timeoutMs: CHECK_TIMEOUT_MS }))
-  } catch (error) {
-    // The user did not request the status, so drop that prefix.
-    if (error instanceof InvalidArgumentError) return unavailable(messageOf(error), error)
-    // The check was canceled or failed. The call itself will report any problem.
-    return undefined
-  }
-}
-
-function problemOf({ nodes }: ClusterStatus): UnavailableError | undefined {
-  const unreachable = nodes.filter(({ reachable }) => !reachable)
-  const reachableCount = nodes.length - unreachable.length
-  const majority = Math.floor(nodes.length / 2) + 1
-  if (reachableCount >= majority) return undefined
-  const names = unreachable.map(({ id, clientAddress }) =>
-    [id, clientAddress].filter((part) => part !== '').join(' at '),
-  )
-  // With a single address, the node behind it is unknown until it responds.
-  const failure = nodes.length === 1 && nodes[0]!.id === '' ? nodes[0]!.failure : undefined
-  if (failure !== undefined) return unavailable(`no node is reachable: ${failure.message}`, failure)
-  // A running node that fails TLS is more informative than nodes that are down.
-  const refusal = unreachable.find((node) => accessAdvice(node.failure) !== undefined)?.failure
-  const summary =
-    reachableCount === 0
-      ? `no node is reachable: ${names.join(', ')}`
-      : `${reachableCount} of ${nodes.length} nodes reachable, ${majority} required; unreachable: ${names.join(', ')}`
-  return unavailable(refusal === undefined ? summary : `${summary}; ${refusal.message}`, refusal)
-}
-
-function unavailable(message: string, quoted: Error | undefined): UnavailableError {
-  return new UnavailableError(message, { diagnosis: diagnosisOf(quoted) })
 }

@@ -267,6 +267,8 @@ function describeNotServing({ node, cause }: Finding<'connected'>): string {
       return `${node} is not a member of the cluster: use another node`
     case 'statusRefused':
       return 'does not report its status; it may be running an older version'
+    case 'notRelayed':
+      return `the endpoints cannot relay calls to it: add an address of ${node} to them`
     case 'statusPending':
       return 'has not responded yet'
   }

@@ -23,7 +23,10 @@ type NoFacts = object
 interface Facts {
   'no leader': { peers: readonly { id: string; connected: boolean; refusal: string }[] }
   unreachable: { detail: string | undefined }
-  connected: { node: string; cause: 'noData' | 'notMember' | 'statusRefused' | 'statusPending' }
+  connected: {
+    node: string
+    cause: 'noData' | 'notMember' | 'statusRefused' | 'statusPending' | 'notRelayed'
+  }
   behind: { entries: number }
   stalled: { store: 'log' | 'state'; entries: number }
   'disk low': { freeBytes: number }

@@ -44,6 +44,7 @@ interface ClusterProgress<Archive, Follow = unknown> {
   readonly nodes: readonly {
     readonly id: string
     readonly reachable: boolean
+    readonly condition?: string
     readonly archive?: Archive | null
     readonly follow?: Follow | null
   }[]
@@ -60,12 +61,14 @@ export interface ArchiveProgress {
   readonly warning: string
 }
 
-/** The archive's status according to the leader; undefined if there is no archive. */
+/** The archive's status according to the leader; undefined if there is no archive, or the leader's status is missing. */
 export function archiveOf<Archive extends ArchiveProgress>({
   leader,
   nodes,
 }: ClusterProgress<Archive>): Archive | undefined {
-  const leaderNode = nodes.find(({ id, reachable }) => id === leader && reachable)
+  const leaderNode = nodes.find(
+    (node) => node.id === leader && (node.reachable || node.condition === 'connected'),
+  )
   if (leaderNode !== undefined) return leaderNode.archive ?? undefined
   const known = nodes.find(({ archive }) => archive)?.archive
   return known ? { ...known, error: 'there is no leader' } : undefined

@@ -1,5 +1,6 @@
 // The sentences that the command line and the console show whether or not anything is wrong.
 import { formatDuration } from '../format.ts'
+import { isRunning } from './missing-status.ts'
 import type { ArchiveProgress, FollowProgress } from './progress.ts'
 
 /** Summarizes which node is the leader, and how many nodes are reachable. */
@@ -10,7 +11,9 @@ export function summaryOf(cluster: {
 }): string {
   const { leader, term, nodes } = cluster
   const reachable = nodes.filter((node) => node.reachable).length
-  const count = `${reachable} of ${nodes.length} nodes reachable`
+  const connected = nodes.filter(isRunning).length - reachable
+  const others = connected > 0 ? ` from here, and ${connected} more connected to the cluster` : ''
+  const count = `${reachable} of ${nodes.length} nodes reachable${others}`
   if (leader) return `${leader} is the leader in term ${term}; ${count}.`
   return `There is no leader; ${count}. A majority of the nodes must be running and able to reach each other.`
 }

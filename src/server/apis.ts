@@ -11,8 +11,9 @@ import { ExchangeService } from '../api/balsa/exchange/service.ts'
 import { INSPECTION_METHODS } from '../api/balsa/inspection.ts'
 import { limitMethods } from '../api/balsa/limit-methods.ts'
 import { locksRoutes } from '../api/balsa/locks/service.ts'
-import { localLogLevel } from '../api/balsa/log-level-service.ts'
+import { nodeLogLevel } from '../api/balsa/log-level-service.ts'
 import { membersAtLeader } from '../api/balsa/members-service.ts'
+import { withPeerSurvey } from '../api/balsa/peer-survey.ts'
 import { tokenHandler } from '../api/balsa/token-service.ts'
 import { unaryRoutes } from '../api/balsa/unary-service.ts'
 import { watchHandler } from '../api/balsa/watch-service.ts'
@@ -40,7 +41,7 @@ import type { RequestObserver } from '../telemetry/observer.ts'
 import type { StreamTransport } from '../transport/stream-transport.ts'
 import type { StatusRequest } from '../wire/cluster.ts'
 import { clusterMethods } from '../wire/proto.ts'
-import { forwardMethod, kvMethods, pingMethod, taggedPath } from '../wire/services.ts'
+import { forwardMethod, kvMethods, pingMethod, statusMethod, taggedPath } from '../wire/services.ts'
 import type { NodeCertificates } from './certificates.ts'
 import type { Feature, FeatureDeps, FeatureStatus } from './features.ts'
 import type { EtcdNodeDeps } from '../api/etcd/node.ts'
@@ -129,7 +130,7 @@ export function wireApis(env: ApiEnvironment, deps: ApiDeps): Apis {
     activity: observer.clients,
   })
   const description = descriptionOf(env, deps)
-  const status = statusReaders(replica, description, observer.meter, clock)
+  const status = statusOfNodes(clock, deps, description)
   const recorder = new RaftRecorder(replica.core, replica.events, machineTime)
   const { forClients, forPeers } = balsaApis(env, deps, { atLeader, clients, exchanges, recorder, status })
   const etcd = etcdApi(env, deps, atLeader)
@@ -163,6 +164,23 @@ export function wireApis(env: ApiEnvironment, deps: ApiDeps): Apis {
   }
 }
 
+function statusOfNodes(
+  clock: Clock,
+  { channels, observer, replica }: ApiDeps,
+  description: NodeDescription,
+): BalsaParts['status'] {
+  const { exact, quick } = statusReaders(replica, description, observer.meter, clock)
+  return {
+    quick,
+    exact: withPeerSurvey(exact, {
+      clock,
+      peers: () => replica.view().peers,
+      learners: () => description.members.configuration.learners,
+      fetchStatus: (id, timeoutMs) => channels.invoke(statusMethod, { activityMs: 0 }, id, timeoutMs),
+    }),
+  }
+}
+
 interface BalsaParts {
   readonly atLeader: EtcdNodeDeps['atLeader']
   readonly clients: ClusterClients
@@ -187,6 +205,7 @@ function balsaApis(
       ...limitMethods(replica),
       explainTokenAtLeader(replica, deps.externalTokens, callers),
       ...clients.methods(),
+      nodeLogLevel({ channels, id, logger, members: deps.loaded.members, replica }),
       ...deps.features.flatMap(({ methods = [] }) => methods),
     ]),
     [
@@ -210,7 +229,6 @@ function balsaApis(
   const forClients = balsaApi(
     [
       ...shared,
-      ...unaryRoutes(router, replica.applied, [localLogLevel(id, logger, replica)]),
       ...locksRoutes({ clock, config, replica, router }, guards),
       probe(Status, (request) => status.exact(request as StatusRequest)),
     ],

@@ -1,9 +1,10 @@
-import { type Codec, message, string } from './codec.ts'
+import { bool, type Codec, message, optional, string } from './codec.ts'
 
 /** Message LogLevelRequest of cluster.proto. */
 export interface LogLevelRequest {
   readonly level: string
   readonly node: string
+  readonly relay?: boolean | undefined
 }
 
 /** Message LogLevelResponse of cluster.proto. */
@@ -15,6 +16,7 @@ export interface LogLevelResponse {
 export const logLevelRequest: Codec<LogLevelRequest> = message<LogLevelRequest>({
   level: [1, string],
   node: [2, string],
+  relay: [3, optional(bool)],
 })
 
 export const logLevelResponse: Codec<LogLevelResponse> = message<LogLevelResponse>({

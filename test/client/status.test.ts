@@ -2,7 +2,10 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { clusterStatus } from '../../src/client/status.ts'
 import { conditionOf } from '../../src/health/problems.ts'
-import { ResourceExhaustedError, InvalidArgumentError } from '../../src/errors.ts'
+import { ResourceExhaustedError, InvalidArgumentError, UnavailableError } from '../../src/errors.ts'
+import { statusResponse, type StatusResponse } from '../../src/wire/cluster.ts'
+import { fakeWorld } from '../cli/support/fake-context.ts'
+import { ManualClock } from '../support/manual-clock.ts'
 import { FakeCluster } from './support.ts'
 
 const PEERS = Object.freeze(
@@ -94,7 +97,8 @@ describe('status', () => {
   it("reports another cluster in a member's place, also if only a node can reach it", async () => {
     const cluster = new FakeCluster()
     const clusterId = Buffer.from('own')
-    serving(cluster, 'a:1', 'n1', { clusterId, rivals: [{ id: 'n3', peerAddress: 'n3:8001' }] })
+    const peers = PEERS.slice(1).map((peer) => ({ ...peer, connected: false }))
+    serving(cluster, 'a:1', 'n1', { clusterId, peers, rivals: [{ id: 'n3', peerAddress: 'n3:8001' }] })
     serving(cluster, 'b:1', 'n2', { clusterId: Buffer.from('other'), clusterName: 'restored' })
     const { nodes, strayEndpoints } = await clusterStatus(cluster, ['a:1'], 100)
     assert.deepEqual(nodes.map(conditionOf), ['serving', 'other cluster', 'other cluster'])
@@ -204,5 +208,87 @@ describe('status', () => {
     assert.equal((await cluster.client().status()).leader, 'n2')
     serving(cluster, 'b:1', 'n2', { role: 'follower' })
     assert.equal((await cluster.client().status()).leader, null)
+  })
+})
+
+describe('status through one address', () => {
+  type Respond = () => Promise<StatusResponse>
+  const silent: Respond = () => new Promise(() => {})
+  const unresolved: Respond = () => Promise.reject(new UnavailableError('ENOTFOUND'))
+  const foreign: Respond = async () => ({ ...report('n2'), clusterId: Buffer.from('other') })
+
+  /** The leader is n2. */
+  function report(id: string, down = ''): StatusResponse {
+    return {
+      ...statusResponse.decode(new Uint8Array()),
+      ...{ id, clusterId: Buffer.from('own'), term: 7, leader: 'n2', health: 'serving' },
+      clientAddress: PEERS.find((peer) => peer.id === id)!.clientAddress,
+      role: id === 'n2' ? 'leader' : 'follower',
+      peers: PEERS.filter((peer) => peer.id !== id).map((peer) => ({ ...peer, connected: peer.id !== down })),
+    }
+  }
+
+  function surveying(ids: readonly string[], down = ''): Respond {
+    return async () => ({
+      ...report('n1', down),
+      survey: { statuses: ids.map((id) => report(id, down)), learners: [] },
+    })
+  }
+
+  /** Each connection to the address gets the next of `backends`. Fails after a second. */
+  async function statusThrough(backends: Respond[], advertised: Respond, endpoints = ['front:1']) {
+    const clock = new ManualClock()
+    const connector = {
+      status: (address: string) => (address === 'front:1' ? backends.shift()! : advertised)(),
+    }
+    const pending = clusterStatus(connector, endpoints, 2000, { clock, discovered: ['a:1', 'b:1', 'c:1'] })
+    for (let i = 0; i < 10; i++) await clock.advance(100)
+    const status = await Promise.race([pending, Promise.resolve(undefined)])
+    assert.ok(status, 'it is still waiting')
+    const run = async (...args: string[]): Promise<string> => {
+      const world = fakeWorld({ methods: { status: () => pending } })
+      return `${await world.run(...args)} ${world.stdout.text}${world.stderr.text}`
+    }
+    return { ...status, run }
+  }
+
+  for (const [name, advertised] of Object.entries({ silent, unresolved, foreign }))
+    it(`ignores advertised addresses that are ${name}`, async () => {
+      const { nodes, run } = await statusThrough([surveying(['n2', 'n3'])], advertised)
+      assert.deepEqual(
+        nodes.map(({ reportedBy }) => reportedBy),
+        [undefined, 'n1', 'n1'],
+      )
+      assert.match(await run('status'), /^0 .*3 of 3 nodes reachable/s)
+    })
+
+  it("gives the cluster's reason why a node is missing", async () => {
+    for (const advertised of [silent, unresolved]) {
+      const killed = await statusThrough([surveying(['n2'], 'n3')], advertised)
+      assert.equal(killed.nodes[2]!.health, 'unreachable: n1 has no connection to it')
+      const paused = await statusThrough([surveying(['n2'])], advertised)
+      assert.equal(paused.nodes[2]!.health, 'unreachable: it did not respond to n1 in time')
+    }
+  })
+
+  it('dials again if a load balancer picks a node that is paused or down', async () => {
+    const { leader } = await statusThrough([unresolved, silent, surveying(['n2', 'n3'])], silent)
+    assert.equal(leader, 'n2')
+  })
+
+  it('mentions the failed endpoint of a running node', async () => {
+    const { run } = await statusThrough([surveying(['n2', 'n3'])], unresolved, ['front:1', 'c:1'])
+    assert.match(await run('status'), /n3 responds to n1, but not from here: ENOTFOUND/)
+  })
+
+  it('names the nodes that an older node cannot report on, and does not blame them', async () => {
+    for (const advertised of [unresolved, foreign]) {
+      const { run } = await statusThrough([async () => report('n1')], advertised)
+      const text = await run('status', '--wide')
+      assert.match(text, /^0 .*add an address of n3.*2 more connected/s)
+      assert.doesNotMatch(text, /unreachable|restart|ENOTFOUND/)
+      assert.match(await run('follow'), /^3 .*needs the leader, n2/)
+      assert.match(await run('archive', 'status'), /^3 .*needs the leader, n2/)
+    }
   })
 })

@@ -12,13 +12,32 @@ import type { Method } from '../../requests/request.ts'
 import { nameOf } from '../../kv/access/identity.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 import type { Replica } from '../../replica/replica.ts'
+import type { Members } from '../../replica/membership/members.ts'
+import type { PeerChannels } from '../../requests/peer-channels.ts'
+import type { StreamStatus } from '../../rpc/message-stream.ts'
 
-/** `Cluster.LogLevel`: gets or sets this node's log level. It is never forwarded, so it works without a leader. */
-export function localLogLevel(
-  id: string,
-  logger: Logger,
-  replica: Pick<Replica, 'accessControl'>,
-): Method<LogLevelRequest, LogLevelResponse> {
+/** How long to wait for another node, in milliseconds. */
+const PEER_TIMEOUT_MS = 2000
+
+interface LogLevelDeps {
+  readonly id: string
+  readonly logger: Logger
+  readonly replica: Pick<Replica, 'accessControl' | 'servingGuard'>
+  readonly members: Pick<Members, 'others'>
+  readonly channels: Pick<PeerChannels, 'invoke'>
+}
+
+/**
+ * `Cluster.LogLevel`: gets or sets a node's log level, and works without a leader. A node that relays the call checks
+ * the permissions itself.
+ */
+export function nodeLogLevel({
+  channels,
+  id,
+  logger,
+  members,
+  replica,
+}: LogLevelDeps): Method<LogLevelRequest, LogLevelResponse> {
   return {
     path: logLevelMethod.path,
     request: logLevelRequest,
@@ -26,17 +45,34 @@ export function localLogLevel(
     kind: 'other',
     class: 'probe',
     execute(request) {
-      const { level, node } = request.body
-      if (node !== '' && node !== id) return request.fail(refusal('UNAVAILABLE', `wrong node: this is ${id}`))
-      const denied = replica.accessControl.refusalOf(request.user, ADMIN_ONLY)
+      const { level, node, relay } = request.body
+      const isForPeer = node !== '' && node !== id
+      // Without the cluster's data, a node cannot determine whether a login is required.
+      const mayRelay = relay && members.others.has(node) && replica.servingGuard.refusal === undefined
+      if (isForPeer && !mayRelay) return request.fail(refusal('UNAVAILABLE', `wrong node: this is ${id}`))
+      const denied = request.caller.isNode
+        ? undefined
+        : replica.accessControl.refusalOf(request.user, ADMIN_ONLY)
       if (denied !== undefined) return request.fail(denied)
+      if (level !== '' && !LOG_LEVELS.some((name) => name === level))
+        return request.fail(invalid(`invalid log level: expected one of ${LOG_LEVELS.join(', ')}`))
+      const user = nameOf(request.user)
+      if (isForPeer) {
+        if (level !== '') logger.info({ peer: node, to: level, user }, 'relaying a change of the log level')
+        return channels.invoke(logLevelMethod, { level, node }, node, PEER_TIMEOUT_MS).then(
+          (response) => request.succeed(response),
+          ({ diagnosis }: StreamStatus) => {
+            const isOld = diagnosis === 'OLDER_RELEASE'
+            const message = isOld ? `${node} runs an older release` : `${node} did not respond to ${id}`
+            request.fail({ ...refusal('UNAVAILABLE', message), notExecuted: isOld })
+          },
+        )
+      }
       const previous = logger.level
       if (level !== '' && level !== previous) {
-        if (!LOG_LEVELS.some((name) => name === level))
-          return request.fail(invalid(`invalid log level: expected one of ${LOG_LEVELS.join(', ')}`))
         // Logged regardless of the old and new levels, so that a log that goes quiet shows why.
         logger.level = 'info'
-        logger.info({ from: previous, to: level, user: nameOf(request.user) }, 'log level changed')
+        logger.info({ from: previous, to: level, user }, 'log level changed')
         logger.level = level
       }
       request.succeed({ level: logger.level, previous })

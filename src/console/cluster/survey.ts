@@ -1,5 +1,9 @@
 import { textOf } from '../../health/conditions.ts'
-import type { Finding } from '../../health/findings.ts'
+import {
+  explainMissingStatus,
+  type MissingStatus,
+  PEER_STATUS_TIMEOUT_MS,
+} from '../../health/missing-status.ts'
 import { waitAtMost, type Clock } from '../../clock.ts'
 import { ACTIVITY_RETENTION_MS } from '../../health/activity.ts'
 import { conditionOf, problemsOf } from '../../health/problems.ts'
@@ -17,15 +21,11 @@ import {
 /** Each node is polled at most once per this interval, unless the leader or a connection changes. */
 const FRESH_MS = 1000
 
-/** A node that does not respond within this time is considered unreachable. */
-const RESPONSE_TIMEOUT_MS = 1000
-
 /** How long a request waits for the nodes. Later responses are used for the next request. */
 const WAIT_MS = 150
 
 type Peer = Pick<PeerStatus, 'id' | 'clientAddress' | 'connected' | 'refusal'>
 type Health = Pick<NodeOverview, 'reachable' | 'health' | 'condition'>
-type MissingStatus = Finding<'unreachable' | 'connected'>
 
 export interface SurveyDeps {
   readonly clock: Clock
@@ -127,7 +127,7 @@ export class ClusterSurvey {
       report.status = await fetchStatus(
         id,
         { activityMs: Math.round(Math.min(missingMs, ACTIVITY_RETENTION_MS)) },
-        RESPONSE_TIMEOUT_MS,
+        PEER_STATUS_TIMEOUT_MS,
       )
       report.samples = withActivity(report.samples, report.status.activity, clock.now())
     } catch (error) {
@@ -136,17 +136,6 @@ export class ClusterSurvey {
     }
     report.isPending = false
   }
-}
-
-/** Explains why a node has not reported its status. */
-function explainMissingStatus(
-  { id, connected, refusal }: Peer,
-  failure: Report['failure'],
-  self: string,
-): MissingStatus {
-  if (!connected) return { kind: 'unreachable', detail: refusal || `${self} has no connection to it` }
-  if (failure === 'late') return { kind: 'unreachable', detail: `it did not respond to ${self} in time` }
-  return { kind: 'connected', node: id, cause: failure ? 'statusRefused' : 'statusPending' }
 }
 
 function reportedHealth({ health, conditions }: StatusResponse): Health {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { ReadOptions } from '../../../src/client/arguments.ts'
+import type { EndedCall } from '../../../src/client/monitoring/hooks.ts'
 import type { ClusterStatus, NodeStatus } from '../../../src/client/status.ts'
 import {
   AbortedError,
@@ -62,5 +63,31 @@ describe('a command that cannot reach a majority', () => {
     assert.match(patient.stderr.text, /^balsa: 2 of 5 nodes reachable.*; still trying\nbalsa: 2 of 5/)
     assert.match(electing.stderr.text, /^balsa: n1 knows no leader/)
     assert.match(misled.stderr.text, /^balsa: the peer port/)
+  })
+
+  it('counts only voters, and trusts the leader of nodes that do not say who votes', async () => {
+    const errorWith = async (reported: ClusterStatus): Promise<string> => {
+      const world = fakeWorld({ methods: { ...hanging(0, false, 3000), status: async () => reported } })
+      await world.run('get', 'k')
+      return world.stderr.text
+    }
+    const [learnersDown, votersDown, old] = await Promise.all([
+      errorWith({ ...status(2), learners: ['n4', 'n5'] }),
+      errorWith({ ...status(3), learners: ['n1', 'n2'] }),
+      errorWith({ ...status(2), leader: 'n1' }),
+    ])
+    assert.match(learnersDown, /^balsa: n1 knows no leader/)
+    assert.match(votersDown, /^balsa: 1 of 3 voters reachable, 2 required/)
+    assert.match(old, /^balsa: n1 knows no leader/)
+  })
+
+  it('keeps trying once it has made progress', async () => {
+    const read: FakeMethods['read'] = (key, options) => {
+      world.hooks?.onEnd?.({ name: 'get', outcome: 'OK' } as EndedCall)
+      return hanging(2, false, 3000).read!(key, options)
+    }
+    const world = fakeWorld({ methods: { ...hanging(2), read } })
+    await world.run('get', 'k')
+    assert.match(world.stderr.text, /^balsa: 2 of 5 nodes reachable.*; still trying/)
   })
 })

@@ -15,7 +15,13 @@ import {
   readRecipients,
 } from '../../backup/key-files.ts'
 import { durationOption } from '../../input/option-values.ts'
-import { type Call, printResult, statusWithLeader, withClient } from '../../with-client.ts'
+import {
+  type Call,
+  printResult,
+  requireLeaderStatus,
+  statusWithLeader,
+  withClient,
+} from '../../with-client.ts'
 import { addArchiveReadCommands } from './archive-read.ts'
 import { checkName } from '../../mistakes.ts'
 import { levelHeldError } from '../../../client/refusals.ts'
@@ -102,7 +108,7 @@ function addStatus(group: Command, invocation: Invocation): void {
     .description('show the archive status and lag; exits with 3 if it is off, late or failing')
   command.action(async () => {
     await withClient(command, invocation, async (call) => {
-      const status = await statusWithLeader(call)
+      const status = await requireLeaderStatus(call)
       const archive = archiveOf(status)
       if (archive === undefined && !status.leader) throw new UnavailableError(summaryOf(status))
       const text = archive

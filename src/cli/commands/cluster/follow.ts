@@ -6,7 +6,7 @@ import { describeStandby, summaryOf } from '../../../health/summaries.ts'
 import type { Invocation } from '../../context.ts'
 import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
-import { type Call, printResult, statusWithLeader, withClient } from '../../with-client.ts'
+import { type Call, printResult, requireLeaderStatus, withClient } from '../../with-client.ts'
 import { checkName } from '../../mistakes.ts'
 
 /**
@@ -63,7 +63,7 @@ export function addFollow(program: Command, invocation: Invocation): void {
 }
 
 async function showStatus(call: Call): Promise<number> {
-  const status = await statusWithLeader(call)
+  const status = await requireLeaderStatus(call)
   if (!status.leader) throw new UnavailableError(summaryOf(status))
   const follow = followStatusOf(status)
   const text = follow ? describeStandby(follow) : 'This cluster is not following another cluster.'

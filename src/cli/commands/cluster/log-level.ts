@@ -3,7 +3,7 @@ import { callLogLevel } from '../../../client/log-level.ts'
 import { verifiedAddresses } from '../../../client/member-addresses.ts'
 import type { ClusterStatus, NodeStatus } from '../../../client/status.ts'
 import { LOG_LEVELS } from '../../../config/settings.ts'
-import { BalsaError } from '../../../errors.ts'
+import { BalsaError, UnavailableError } from '../../../errors.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import type { GlobalOptions } from '../../global-options.ts'
@@ -46,12 +46,8 @@ async function queryNode(
 ): Promise<NodeLevel> {
   const { id, clientAddress: endpoint } = node
   if (!node.reachable) return { id, endpoint, error: node.health }
-  // A node's advertised address may be unreachable from here, as with published container ports.
-  const endpoints = await verifiedAddresses([endpoint, ...options.endpoints], status, options)
-  if (endpoints.length === 0) return { id, endpoint, error: 'no address leads to this node' }
   try {
-    const result = await callLogLevel({ level: level ?? '', node: id }, { ...options, endpoints })
-    return { id, endpoint: result.endpoint, ...result.response }
+    return await callNode(node, status, level ?? '', options)
   } catch (error) {
     // Every node would reject these credentials, so fail the whole command.
     if (
@@ -62,6 +58,35 @@ async function queryNode(
       throw error
     const advice = error.code === 'INVALID_ARGUMENT' ? 'the node may be too old for this command: ' : ''
     return { id, endpoint, error: advice + error.message }
+  }
+}
+
+/** Calls a node through the endpoints and, if they cannot relay the call, at its advertised address. */
+async function callNode(
+  { id, clientAddress, reportedBy }: NodeStatus,
+  status: ClusterStatus,
+  level: string,
+  options: GlobalOptions,
+): Promise<NodeLevel> {
+  try {
+    const endpoints = await verifiedAddresses(options.endpoints, status, options)
+    const { endpoint, response } = await callLogLevel(
+      { level, node: id, relay: true },
+      { ...options, endpoints },
+      reportedBy,
+    )
+    return { id, endpoint: reportedBy === undefined ? endpoint : clientAddress, ...response }
+  } catch (error) {
+    if (!(error instanceof UnavailableError)) throw error
+    const endpoints = await verifiedAddresses([clientAddress], status, options)
+    if (endpoints.length === 0)
+      return {
+        id,
+        endpoint: clientAddress,
+        error: `${error.message}; add an address of ${id} to --endpoints`,
+      }
+    const { endpoint, response } = await callLogLevel({ level, node: id }, { ...options, endpoints })
+    return { id, endpoint, ...response }
   }
 }
 

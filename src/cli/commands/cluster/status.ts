@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import type { ClusterStatus, NodeStatus } from '../../../client/status.ts'
 import { formatBytes } from '../../../format.ts'
 import { remedyOf } from '../../../health/conditions.ts'
+import { isRunning } from '../../../health/missing-status.ts'
 import { conditionOf, problemsOf } from '../../../health/problems.ts'
 import { archiveOf, followStatusOf } from '../../../health/progress.ts'
 import { describeArchive, describeStandby, summaryOf } from '../../../health/summaries.ts'
@@ -43,7 +44,7 @@ export function addStatus(program: Command, invocation: Invocation): void {
         notes.flatMap((note) => wrap(paint.plain(note), width)).map((line) => paint[color](line))
       const output = [
         ...tables.map((columns) => `${tableOf(columns, paint)}\n`),
-        ...lines(problemLines(status), 'bad'),
+        ...lines([...problemLines(status), ...endpointLines(status)], 'bad'),
         ...lines(
           [...voterLines(status), ...remedies(status), ...upgradeLines(status), ...fastWriteLines(status)],
           'plain',
@@ -110,8 +111,9 @@ function diskColumns({ nodes }: ClusterStatus): Column[] {
     compacted: ({ disk, compactedRevision }) => disk && compactedRevision,
     free: ({ disk }) => bytes(disk?.freeBytes),
     total: ({ disk }) => bytes(disk?.totalBytes),
-    space: ({ disk, reachable }) => {
-      if (disk === null) return { text: reachable ? 'unknown' : 'unreachable', color: 'bad' }
+    space: (node) => {
+      const { disk } = node
+      if (disk === null) return { text: isRunning(node) ? 'unknown' : 'unreachable', color: 'bad' }
       return disk.lowOnSpace ? { text: 'low: no writes', color: 'bad' } : { text: 'ok', color: 'good' }
     },
   })
@@ -141,6 +143,13 @@ function splitColumns([first, ...others]: readonly Column[], width: number): Col
   return tables
 }
 
+/** A line for each running node whose own endpoint has failed. */
+function endpointLines({ nodes }: ClusterStatus): string[] {
+  return nodes.flatMap(({ id, reportedBy, failure }) =>
+    reportedBy && failure ? `${id} responds to ${reportedBy}, but not from here: ${failure.message}` : [],
+  )
+}
+
 /** The remedies, listed once for all nodes with the same problem. The summary covers a missing leader. */
 function remedies(status: ClusterStatus): Set<string> {
   const remedyFor = (node: NodeStatus): string | undefined => {
@@ -159,7 +168,7 @@ function voterLines({ leader, nodes }: ClusterStatus): string[] {
   const { voters } = nodes.find(({ id }) => id === leader) ?? nodes.find((node) => node.voters) ?? {}
   if (voters === undefined) return []
   const { ids, configured } = voters
-  const running = nodes.filter(({ id, reachable }) => reachable && ids.includes(id)).length
+  const running = nodes.filter((node) => isRunning(node) && ids.includes(node.id)).length
   if (ids.length === configured && running === configured) return []
   const advice =
     ids.length > configured

@@ -66,6 +66,7 @@ async function showUsage(call: Call, text: string, flags: UsageFlags, signal: Ab
   )
   let progress: Progress | undefined
   const onProgress = ({ total: { keys, bytes }, cursor }: UsageReport): void => {
+    call.progressed?.()
     if (options.json) return
     progress ??= showProgress(invocation.context.stderr, 'counting', keys + (cursor?.keysLeft ?? 0), 'keys')
     progress.update(bytes, keys)

@@ -1,0 +1,114 @@
+import { type Clock, waitAtMost } from '../clock.ts'
+import {
+  InvalidArgumentError,
+  PermissionDeniedError,
+  UnauthenticatedError,
+  UnavailableError,
+} from '../errors.ts'
+import type { StatusResponse } from '../wire/cluster.ts'
+import { anyOf } from './abort-signals.ts'
+import type { Connector } from './runtime.ts'
+
+/** Connections per endpoint. A load balancer may pass each to another node, and some of those may be down. */
+const MAX_ATTEMPTS = 4
+
+export interface Probe {
+  readonly endpoint: string
+  readonly response: StatusResponse | ProbeFailure
+}
+
+/** Why there is no status: the node is unreachable, or it or a proxy in front of it refused the request. */
+type ProbeFailure = UnavailableError | Refusal
+type Refusal = InvalidArgumentError | UnauthenticatedError | PermissionDeniedError
+
+/** The requests behind one status of a cluster. */
+export class StatusProbes {
+  readonly #connector: Pick<Connector, 'status'>
+  readonly #clock: Clock
+  readonly #timeoutMs: number
+  readonly #closed = new AbortController()
+  readonly #signal: AbortSignal | undefined
+  readonly #direct = new Map<string, Promise<Probe>>()
+  #hasSurvey = false
+
+  constructor(connector: Pick<Connector, 'status'>, clock: Clock, timeoutMs: number, signal?: AbortSignal) {
+    this.#connector = connector
+    this.#clock = clock
+    this.#timeoutMs = timeoutMs
+    this.#signal = signal
+  }
+
+  /** Queries an endpoint about all members. Until some endpoint has responded, a failed or silent one is dialed again. */
+  async survey(endpoint: string): Promise<Probe> {
+    const deadline = this.#clock.now() + this.#timeoutMs
+    const attempts: Promise<Probe>[] = []
+    let leftMs = this.#timeoutMs
+    let result: Probe | undefined
+    do {
+      attempts.push(this.#query(endpoint, leftMs, Math.ceil(leftMs / 2)))
+      const settled = firstResponse(attempts).then((probe) => void (result = probe))
+      await waitAtMost(this.#clock, this.#timeoutMs / (MAX_ATTEMPTS + 1), settled)
+      if (result !== undefined && !(result.response instanceof UnavailableError)) break
+      leftMs = Math.floor(deadline - this.#clock.now())
+    } while (attempts.length < MAX_ATTEMPTS && leftMs > 0 && !this.#hasSurvey)
+    return firstResponse(attempts)
+  }
+
+  /** Starts to query the nodes at these addresses about themselves, each only once. */
+  start(addresses: readonly string[]): void {
+    for (const address of addresses) {
+      if (this.#direct.has(address)) continue
+      const probe = this.#query(address, this.#timeoutMs)
+      // It may never be collected.
+      probe.catch(() => {})
+      this.#direct.set(address, probe)
+    }
+  }
+
+  /** Like `start`, and returns the results. With `waitMs`, omits those that take longer. */
+  async collect(addresses: readonly string[], waitMs?: number): Promise<Probe[]> {
+    this.start(addresses)
+    const probes = new Map<string, Probe>()
+    const stored = addresses.map(async (address) => probes.set(address, await this.#direct.get(address)!))
+    const done = Promise.all(stored).then(() => {})
+    await (waitMs === undefined ? done : waitAtMost(this.#clock, waitMs, done))
+    return addresses.flatMap((address) => probes.get(address) ?? [])
+  }
+
+  /** Cancels the requests that are still open. */
+  close(): void {
+    this.#closed.abort()
+  }
+
+  async #query(endpoint: string, timeoutMs: number, surveyMs?: number): Promise<Probe> {
+    // Each request has its own signal, because Node warns of a leak above ten listeners.
+    const signal = anyOf(this.#signal ?? new AbortController().signal, this.#closed.signal)
+    try {
+      const response = await this.#connector.status(endpoint, timeoutMs, signal, surveyMs)
+      this.#hasSurvey ||= surveyMs !== undefined
+      return { endpoint, response }
+    } catch (error) {
+      if (!isFailure(error)) throw error
+      return { endpoint, response: error }
+    }
+  }
+}
+
+/** Resolves to the first status or, once all attempts have failed, to the failure of the first. */
+function firstResponse(attempts: readonly Promise<Probe>[]): Promise<Probe> {
+  return new Promise((resolve, reject) => {
+    for (const attempt of attempts)
+      attempt.then((probe) => isFailure(probe.response) || resolve(probe), reject)
+    Promise.all(attempts).then(([first]) => resolve(first!), reject)
+  })
+}
+
+export function isFailure(response: unknown): response is ProbeFailure {
+  return (
+    response instanceof UnavailableError || response instanceof InvalidArgumentError || isAuthError(response)
+  )
+}
+
+export function isAuthError(response: unknown): response is Refusal {
+  return response instanceof UnauthenticatedError || response instanceof PermissionDeniedError
+}
