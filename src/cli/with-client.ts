@@ -134,7 +134,9 @@ export async function requireLeaderStatus(call: Call): Promise<ClusterStatus> {
   const status = await statusWithLeader(call)
   const leader = status.nodes.find(({ id }) => id === status.leader)
   if (leader !== undefined && !leader.reachable && isRunning(leader))
-    throw new UnavailableError(`this needs the leader, ${leader.id}, which is ${leader.health}`)
+    throw new UnavailableError(`this needs the leader, ${leader.id}, which is ${leader.health}`, {
+      diagnosis: 'OLDER_RELEASE',
+    })
   return status
 }
 

@@ -268,7 +268,7 @@ function describeNotServing({ node, cause }: Finding<'connected'>): string {
     case 'statusRefused':
       return 'does not report its status; it may be running an older version'
     case 'notRelayed':
-      return `the endpoints cannot relay calls to it: add an address of ${node} to them`
+      return `not reachable from here: add an address of ${node} to the endpoints`
     case 'statusPending':
       return 'has not responded yet'
   }

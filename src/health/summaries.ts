@@ -7,13 +7,15 @@ import type { ArchiveProgress, FollowProgress } from './progress.ts'
 export function summaryOf(cluster: {
   readonly leader: string | null
   readonly term: number
-  readonly nodes: readonly { readonly reachable: boolean }[]
+  readonly nodes: readonly { readonly id: string; readonly reachable: boolean }[]
 }): string {
   const { leader, term, nodes } = cluster
   const reachable = nodes.filter((node) => node.reachable).length
   const connected = nodes.filter(isRunning).length - reachable
   const others = connected > 0 ? ` from here, and ${connected} more connected to the cluster` : ''
   const count = `${reachable} of ${nodes.length} nodes reachable${others}`
+  if (nodes.some((node) => node.id === leader && !isRunning(node)))
+    return `${leader}, the leader of term ${term}, is unreachable and has no successor yet; ${count}.`
   if (leader) return `${leader} is the leader in term ${term}; ${count}.`
   return `There is no leader; ${count}. A majority of the nodes must be running and able to reach each other.`
 }

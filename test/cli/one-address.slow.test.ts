@@ -3,7 +3,6 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { join } from 'node:path'
-import { pipeline } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
 import { checkMajority } from '../../src/cli/majority-check.ts'
 import { BalsaClient } from '../../src/client/client.ts'
@@ -65,7 +64,9 @@ describe('commands through one address', () => {
     let turn = 0
     routes.balancer = await listen((socket) => {
       const [host, port] = nodes[turn++ % nodes.length]!.clientAddress.split(':')
-      pipeline(socket, connect(Number(port), host), socket, () => {})
+      const backend = connect(Number(port), host).on('error', () => socket.destroy())
+      socket.on('close', () => backend.destroy())
+      socket.pipe(backend).pipe(socket)
     })
   })
   after(async () => {
@@ -76,6 +77,9 @@ describe('commands through one address', () => {
   for (const name of ['leader', 'follower', 'replica', 'balancer'] as const)
     it(`all work through the ${name}`, async () => {
       const endpoints = routes[name]
+      // `clients` must list this connection to n1.
+      await using bystander = new BalsaClient({ endpoints: [routes.leader] })
+      await bystander.get('first')
       assert.match(await run(endpoints, 'status'), /^0 .*4 of 4 nodes reachable/s)
       assert.match(await run(endpoints, 'log-level'), /^0 (n\d silent\n){4}$/)
       assert.equal(await majorityProblem(endpoints), undefined)

@@ -271,6 +271,12 @@ describe('status through one address', () => {
     }
   })
 
+  it('says that the leader is lost while its followers still name it', async () => {
+    const { run } = await statusThrough([surveying(['n3'])], unresolved)
+    assert.match(await run('status'), /n2, the leader of term 7, is unreachable/)
+    assert.match(await run('follow'), /^3 .*n2, the leader of term 7, is unreachable/)
+  })
+
   it('dials again if a load balancer picks a node that is paused or down', async () => {
     const { leader } = await statusThrough([unresolved, silent, surveying(['n2', 'n3'])], silent)
     assert.equal(leader, 'n2')

@@ -56,7 +56,8 @@ export function nodeLogLevel({
       if (denied !== undefined) return request.fail(denied)
       if (level !== '' && !LOG_LEVELS.some((name) => name === level))
         return request.fail(invalid(`invalid log level: expected one of ${LOG_LEVELS.join(', ')}`))
-      const user = nameOf(request.user)
+      // Only the relaying node knows the user.
+      const user = request.caller.isNode ? undefined : nameOf(request.user)
       if (isForPeer) {
         if (level !== '') logger.info({ peer: node, to: level, user }, 'relaying a change of the log level')
         return channels.invoke(logLevelMethod, { level, node }, node, PEER_TIMEOUT_MS).then(

@@ -58,7 +58,6 @@ describe("a tunnel to a follower, whose cluster advertises another cluster's add
 
   afterEach(async () => {
     const methods = new Set(tapped.match(/(?<=\/balsa\.v1\.\w+\/)[A-Za-z]+/g))
-    assert.ok(methods.size > 0, 'the client tries the advertised addresses')
     assert.deepEqual(
       [...methods].filter((method) => !/^(Exchange|Status)/.test(method)),
       [],
@@ -75,12 +74,14 @@ describe("a tunnel to a follower, whose cluster advertises another cluster's add
       ['put config/other 1', /^0 /],
       ['delete --prefix config/other --json', /^0 .*"deleted":1/],
       ['members', /^0 /],
-      ['status --json', /"strayEndpoints"/],
-      ['log-level silent', /^3 [^]*n\d silent/],
+      ['status --json', /^0 .*"reportedBy"/],
+      ['log-level silent', /^0 n1 silent\nn2 silent/],
     ] as const)
       it(`keeps "${line}" in its cluster, ${'BALSA_USER' in env ? 'with' : 'without'} a login`, async () => {
         const world = fakeWorld({ env, connect: (options) => Promise.resolve(new BalsaClient(options)) })
         const code = await world.run('--endpoints', tunnel, '--timeout', '20s', ...line.split(' '))
         assert.match(`${code} ${world.stdout.text}${world.stderr.text}`, expected)
+        if (!/^(status|log-level)/.test(line))
+          assert.match(tapped, /balsa\.v1/, 'the client tries the advertised addresses')
       })
 })

@@ -64,7 +64,8 @@ export function addFollow(program: Command, invocation: Invocation): void {
 
 async function showStatus(call: Call): Promise<number> {
   const status = await requireLeaderStatus(call)
-  if (!status.leader) throw new UnavailableError(summaryOf(status))
+  const isLeaderLost = status.nodes.some(({ id, reachable }) => id === status.leader && !reachable)
+  if (!status.leader || isLeaderLost) throw new UnavailableError(summaryOf(status))
   const follow = followStatusOf(status)
   const text = follow ? describeStandby(follow) : 'This cluster is not following another cluster.'
   await printResult(call, { follow: follow ?? null }, escapeField(text, call.invocation.context.stdout))
