@@ -11,8 +11,10 @@ export interface LeadOptions {
   readonly value?: Value | undefined
   /** How long a dead leader blocks its successor, in milliseconds. Default: 10000. */
   readonly ttlMs?: number | undefined
-  /** Stops the loop. */
+  /** The same as `stopSignal`, whereas for a lock it ends only the wait. */
   readonly signal?: AbortSignal | undefined
+  /** Ends the campaign, and aborts the task's `signal`. The call resolves once the task has ended. */
+  readonly stopSignal?: AbortSignal | undefined
 }
 
 /** Runs once per term. `signal` is aborted when leadership is lost or the loop is stopped. */

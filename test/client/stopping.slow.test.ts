@@ -27,7 +27,7 @@ const CALLS: Record<string, Call> = {
   runOnce: (client, name, task, options) => client.runOnce(name, task, options),
   'runOnce with a lock': (client, lock, task, options) =>
     client.runOnce(`${lock}!`, task, { ...options, lock }),
-  lead: (client, name, task, { stopSignal }) => client.lead(name, task, { signal: stopSignal }),
+  lead: (client, name, task, options) => client.lead(name, task, options),
 }
 
 describe('a task that is told to stop', { concurrency: true }, () => {

@@ -314,6 +314,18 @@ export const JOBS: readonly Mutant[] = [
     caughtBy: swarm('jobs', 'history-limits'),
   },
   {
+    name: 'jobs-mirror-wait-ends-early',
+    mistake: 'A wait for a revision ends when the mirror has the one before',
+    edits: [
+      {
+        file: 'src/client/revision-waiters.ts',
+        find: 'waiter.revision <= reached',
+        replace: 'waiter.revision <= reached + 1',
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
     name: 'jobs-mirror-revision-lags',
     mistake: "In a listener, a mirror's revision is older than its contents",
     edits: [

@@ -1,5 +1,5 @@
 import type { OnceResult } from '../../../src/client/jobs/once.ts'
-import type { Mirror } from '../../../src/client/mirror.ts'
+import { type Mirror, waitForRevision } from '../../../src/client/mirror.ts'
 import { AbortedError, BalsaError } from '../../../src/errors.ts'
 import { expectDeadHolderExpiry } from './expiry-bound.ts'
 import type { Swarm } from './swarm.ts'
@@ -48,6 +48,8 @@ export class TaskRunner extends Contender {
   readonly #calls = new Set<WatchedCall>()
   #requests!: RequestLog
   #mirror: Mirror | undefined
+  /** The mirror that has completed a wait since the faults ended. */
+  #awaitedMirror: Mirror | undefined
   #isDone = false
 
   constructor(world: WorldView, name: string, swarm: Swarm) {
@@ -57,7 +59,8 @@ export class TaskRunner extends Contender {
   }
 
   get isServed(): boolean {
-    return this.#isDone && this.#mirror !== undefined && this.#mirror.revision >= this.#board.revision
+    if (this.#mirror === undefined || this.#mirror !== this.#awaitedMirror) return false
+    return this.#isDone && this.#mirror.revision >= this.#board.revision
   }
 
   start(): void {
@@ -193,7 +196,8 @@ export class TaskRunner extends Contender {
       if (!term.signal.aborted) call.stop()
     }
     try {
-      await this.client.lead(election.name, serve, { ttlMs: call.ttlMs, signal: call.options.stopSignal })
+      const option = this.rng.pick(['signal', 'stopSignal'])
+      await this.client.lead(election.name, serve, { ttlMs: call.ttlMs, [option]: call.options.stopSignal })
       call.resigned()
       return true
     } catch (error) {
@@ -213,11 +217,36 @@ export class TaskRunner extends Contender {
       const check = (): void => this.#board.checkMirror(mirror)
       this.#mirror = mirror.on('change', check).on('connect', check).on('disconnect', check)
       this.count('mirrors')
+      this.#awaitRevisions(mirror).catch((error: unknown) => this.world.threw(error))
       const { code, message } = await new Promise<BalsaError>((resolve) => mirror.on('error', resolve))
       if (code !== 'UNAUTHENTICATED' && code !== 'PERMISSION_DENIED')
         this.world.broken('mirrors', `the mirror of ${this.name} stopped: ${message}`)
       this.#mirror = undefined
     }
+  }
+
+  /** A wait for a committed revision ends with the mirror at that revision, and fails only if the mirror stops. */
+  async #awaitRevisions(mirror: Mirror): Promise<void> {
+    const { process, rng, world } = this
+    for (let isLast = false; !isLast;) {
+      await process.sleep(rng.exponential(THINK_MS))
+      isLast = !world.isInjectingFaults
+      const { revision } = world.ledger
+      try {
+        await waitForRevision(mirror, revision, { timeoutMs: DAY_MS })
+      } catch (error) {
+        // Its `error` event may still be on the way.
+        await process.sleep(1)
+        if (this.#mirror === mirror)
+          world.broken('mirrors', `a wait of ${this.name} failed: ${String(error)}`)
+        return
+      }
+      if (mirror.revision < revision)
+        world.broken('mirrors', `a wait for revision ${revision} ended at ${mirror.revision}`)
+      this.#board.checkMirror(mirror)
+      this.count('mirror waits')
+    }
+    if (this.#mirror === mirror) this.#awaitedMirror = mirror
   }
 
   // ---- tasks ----

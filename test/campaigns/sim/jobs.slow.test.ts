@@ -13,7 +13,7 @@ const JOBS: PlanOptions = {
 
 const SITUATIONS = [
   ...['jobs recorded', 'jobs recorded forever', 'jobs recorded by 0.3.0', 'jobs skipped', 'records expired'],
-  ...['jobs under a named lock', 'tasks threw', 'terms', 'mirrors', 'skips counted'],
+  ...['jobs under a named lock', 'tasks threw', 'terms', 'mirrors', 'mirror waits', 'skips counted'],
   ...['plain', 'abortable', 'marking'].map((style) => `${style} tasks finished despite an abort`),
   ...['TaskStoppedError', 'LockLostError', 'JobNotRecordedError', 'waits ended INVALID_ARGUMENT'],
   ...['tasks lost TIMEOUT', 'tasks lost UNAUTHENTICATED', 'tasks lost PERMISSION_DENIED'],

@@ -1,10 +1,13 @@
 import assert from 'node:assert/strict'
+import type { EventEmitter } from 'node:events'
 import {
   BalsaClient,
   type ChangesOptions,
   type CounterBounds,
   type ExtendedTransactionBody,
   type JobInfo,
+  type Mirror,
+  type MirrorEvents,
   OutOfBoundsError,
   type RevisionAtTime,
   TaskStoppedError,
@@ -68,4 +71,33 @@ export const double: Pick<BalsaClient, 'jobs' | 'changes'> = {
     yield* jobs
   },
   async *changes() {},
+}
+
+type Reader = Pick<BalsaClient, 'jobs' | 'changes' | 'mirror'>
+type MirrorMember = 'revision' | 'connected' | 'close' | typeof Symbol.dispose | typeof Symbol.asyncDispose
+type MirrorDouble = EventEmitter<MirrorEvents> & Pick<Mirror, MirrorMember | keyof ReadonlyMap<string, unknown>>
+
+export const withMirror = (mirror: MirrorDouble): Reader => ({
+  async *jobs(prefix) {
+    yield { ...jobs[0]!, id: prefix, state: 'done' }
+  },
+  changes: (range, options) => client.changes(range, options),
+  mirror: async (_range, options) => (options?.wait ? Promise.reject(new Error('down')) : mirror),
+})
+
+export function stub(mirror: Mirror, items: AsyncIterable<JobInfo>): [ReturnType<Reader['mirror']>, ReturnType<Reader['jobs']>] {
+  client.mirror = () => Promise.resolve(mirror)
+  client.mirror = () => new Promise((resolve) => resolve(mirror))
+  client.jobs = () => items
+  return [Promise.resolve(mirror), items]
+}
+
+export class FilteringClient extends BalsaClient {
+  override async *jobs(prefix: string): AsyncIterable<JobInfo> {
+    for await (const job of super.jobs(prefix)) if (job.state === 'done') yield job
+  }
+
+  override mirror(...args: Parameters<Reader['mirror']>): Promise<Mirror> {
+    return super.mirror(...args)
+  }
 }
