@@ -9,12 +9,12 @@ import { LockLostError } from '../../src/index.ts'
 import '../../scripts/lib/erase-types.mjs'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
-import { until } from '../support/until.ts'
 
 const README = readFileSync(new URL('../../README.md', import.meta.url), 'utf8')
 
 const MODULES: Readonly<Record<string, string>> = {
   'balsa-client': new URL('../../src/index.ts', import.meta.url).href,
+  'balsa/testing': new URL('../../src/testing/index.ts', import.meta.url).href,
   etcd3: pathToFileURL(createRequire(import.meta.url).resolve('etcd3')).href,
 }
 
@@ -43,15 +43,18 @@ describe('the README', () => {
 
   after(() => cluster[Symbol.asyncDispose]())
 
-  /** Runs an example against the cluster. `scope` has the names that it uses without declaring them. */
+  /** Runs an example against the cluster. `scope` has the names that it uses without declaring them, or imports from Node.js. */
   async function run(heading: string, scope: object = {}): Promise<void> {
     const code = EXAMPLES.get(heading)!.replaceAll(/127\.0\.0\.1:700\d/g, cluster.addresses[0]!)
-    const body = code.replaceAll(
-      /^import (.*) from '(.*)'$/gm,
-      (_, names: string, module: string) => `const ${names} = await import('${MODULES[module]}')`,
+    const body = code.replaceAll(/^import (.*) from '(.*)'$/gm, (_, names: string, module: string) =>
+      module.startsWith('node:') ? '' : `const ${names} = await import('${MODULES[module]}')`,
     )
+    const cleanup = code.includes('new BalsaClient') ? 'await client.close()' : ''
     const path = join(temporaryDirectory(), 'example.ts')
-    await writeFile(path, `export async function run({ ${Object.keys(scope).join()} }) {\n${body}}\n`)
+    await writeFile(
+      path,
+      `export async function run({ ${Object.keys(scope).join()} }) {\n${body}${cleanup}}\n`,
+    )
     const example = (await import(pathToFileURL(path).href)) as { run(scope: object): Promise<void> }
     await example.run(scope)
   }
@@ -59,7 +62,7 @@ describe('the README', () => {
   it('runs a job on one of three replicas', async (t) => {
     const printed = capture(t)
     await Promise.all([1, 2, 3].map(() => run('Run a job once')))
-    assert.deepEqual(printed(), ['sending invoices'])
+    assert.deepEqual(printed(), ['rebuilding the index'])
   })
 
   it('fences a holder that paused and lost the lock', async () => {
@@ -85,7 +88,6 @@ describe('the README', () => {
   it('follows the configuration', async (t) => {
     const printed = capture(t)
     await run('Live configuration', { client: cluster.client })
-    await until('the change', () => printed().length > 0)
     assert.deepEqual(printed(), ['green'])
   })
 
@@ -96,12 +98,22 @@ describe('the README', () => {
     assert.deepEqual(printed(), ['hello'])
   })
 
-  it('has no untested example', () => {
-    assert.equal(README.match(/^```ts$/gm)?.length, 4)
+  it('tests a failover', async (t) => {
+    let body!: (t: TestContext) => Promise<void>
+    await run('Test a failover', { assert, test: (_: string, given: typeof body) => (body = given) })
+    await body(t)
   })
 
-  it('names the package of this version', () => {
+  it('has no untested example', () => {
+    assert.equal(README.match(/^```ts$/gm)?.length, 5)
+  })
+
+  it('installs only the files of this version, as does the page on installing', () => {
     const { version } = createRequire(import.meta.url)('../../package.json') as { version: string }
-    assert.ok(README.includes(`balsa-client-${version}.tgz`))
+    const files = ['balsa-client', 'balsa'].map((name) => `/path/to/clone/packages/${name}-${version}.tgz`)
+    for (const page of [README, readFileSync(new URL('../../docs/install.md', import.meta.url), 'utf8')])
+      assert.deepEqual(page.match(/(?<=npm install (--save-dev )?)[^-\s]\S*/g), files)
+    // The name `balsa` on npm belongs to another project.
+    assert.doesNotMatch(README, /npx (?!--no-install )/)
   })
 })

@@ -33,7 +33,7 @@ export const EXPECTED: Readonly<Record<string, Effects>> = {
   // It has no handler, so SIGTERM kills it before its work takes effect.
   'README.md: Run a job once': { ...JOB_WITHOUT_SIGNAL, shutdown: 'B', interruption: 'B' },
   'README.md: A lock with fencing': LOCK,
-  'README.md: balsa once invoices/march --remember forever -- ./send-invoices': JOB_COMMAND,
+  'README.md: balsa once search-index/v2 --remember forever -- ./rebuild-index': JOB_COMMAND,
   'docs/equivalents.md: balsa lock report -- echo done': LOCK_COMMAND,
   'docs/jobs.md: Jobs': JOB,
   // Two reminders. The loop never yields, so it cannot see its signal change.

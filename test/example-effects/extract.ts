@@ -52,6 +52,7 @@ function examplesOnPage(page: string, path: string, text: string): Example[] {
 
 /** The examples that cannot run against one plain node, with the reasons. */
 const NOT_RUN = new Map([
+  ['README.md: Test a failover', 'it starts its own cluster'],
   ['docs/client.md: TLS', 'it needs certificates and another host'],
   ['docs/chaos.md: As a library', 'it needs a cluster from `npm start`'],
   ['docs/test-clusters.md: Test clusters', 'it needs Vitest, and starts its own cluster'],
