@@ -60,10 +60,10 @@ describe('similar methods', () => {
 
       for (const [method, list] of Object.entries(LISTINGS))
         it(`have toArray: ${method}`, async () => {
-          let count = 0
-          for await (const _ of list(client)) count++
-          assert.ok(count > 0)
-          assert.equal((await list(client).toArray()).length, count)
+          const items: unknown[] = []
+          for await (const item of list(client)) items.push(item)
+          assert.ok(items.length > 0)
+          assert.deepEqual(await list(client).toArray(), items)
           await assert.rejects(list(client, AbortSignal.abort()).toArray(), { code: 'ABORTED' })
         })
 
