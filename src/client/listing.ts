@@ -1,15 +1,14 @@
 /** An async iterable that ends by itself. */
 export interface Listing<Item> extends AsyncIterable<Item> {
-  /** Reads all items into memory. */
-  toArray(): Promise<Item[]>
+  /**
+   * Reads all items into memory. Annotate the result: `const jobs: JobInfo[] = await client.jobs('').toArray()`.
+   *
+   * It is always present, as `() => Promise<Item[]>`. It is declared as optional so that any async iterable can stand in
+   * for a listing, and as `any` so that it can be called without a check.
+   */
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any
+  readonly toArray?: any
 }
-
-/**
- * A `Listing` for callers, but a plain iterable for test doubles. `Use` is `never` in a call, `unknown` in `ReturnType`,
- * and `any` when TypeScript compares a double with an overloaded method. That is why a method declares its signature twice.
- * If the two differed, a generator that replaces it would get no contextual type for what it yields.
- */
-export type ListingFor<Item, Use> = unknown extends Use ? AsyncIterable<Item> : Listing<Item>
 
 /** Adds `toArray` to the iterable itself, so that a generator keeps `next` and `return`. */
 export function listingOf<Item>(items: AsyncIterable<Item>): Listing<Item> {

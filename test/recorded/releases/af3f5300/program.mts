@@ -92,6 +92,12 @@ export function stub(mirror: Mirror, items: AsyncIterable<JobInfo>): [ReturnType
   return [Promise.resolve(mirror), items]
 }
 
+export function filtered(filter: (jobs: AsyncIterable<JobInfo>) => AsyncIterable<JobInfo>): AsyncIterable<JobInfo> {
+  let listed = client.jobs('')
+  listed = filter(listed)
+  return listed
+}
+
 export class FilteringClient extends BalsaClient {
   override async *jobs(prefix: string): AsyncIterable<JobInfo> {
     for await (const job of super.jobs(prefix)) if (job.state === 'done') yield job
