@@ -41,7 +41,7 @@ export interface Batch {
 export class Diagnosis {
   readonly #deps: DiagnosisDeps
   /** The append currently being timed for each follower. */
-  readonly #rounds = new Map<NodeId, { readonly upTo: LogIndex; readonly sentAt: number }>()
+  readonly #rounds = new Map<NodeId, { readonly upTo: LogIndex; sentAt: number }>()
   /** Batches not yet applied, in log order. */
   readonly #batches: Batch[] = []
   #subscriptions: (() => void)[] = []
@@ -72,6 +72,8 @@ export class Diagnosis {
       events.stepped.observe(this.#stepped.bind(this)),
       events.synced.observe(this.#synced.bind(this)),
       events.ticked.observe(this.#ticked.bind(this)),
+      // The time that a follower was down says nothing about its network or disk.
+      events.peerConnected.observe(() => this.#rounds.clear()),
     ]
   }
 
@@ -132,6 +134,8 @@ export class Diagnosis {
     const before = this.#cpuMs
     this.#cpuMs = cpuMs()
     if (lateMs <= log.thresholdMs) return
+    // Followers are not to blame for this node's pause.
+    for (const round of this.#rounds.values()) round.sentAt += lateMs
     const usedMs = this.#cpuMs - before
     const cause =
       usedMs > lateMs / 2 ? 'CPU-bound work or garbage collection' : 'the OS to schedule this process'

@@ -306,9 +306,10 @@ export class PeerStream implements IncomingListener {
     if (isDialer) this.#id = expected.id
     this.#stream = open(this)
     const name = isDialer ? `${expected.id} at ${expected.address}` : 'a connecting node'
-    this.#handshakeTimer = clock.after(handshakeMs, () =>
-      this.fail(`${name} did not complete the handshake within ${handshakeMs} ms`),
-    )
+    this.#handshakeTimer = clock.after(handshakeMs, () => {
+      const step = isDialer && this.#stage === 'greeting' ? 'respond' : 'complete the handshake'
+      this.fail(`${name} did not ${step} within ${handshakeMs} ms`)
+    })
     if (isDialer) this.#stream.send(encodeHello(helloTo(self, expected.id, handler.greeting())))
   }
 

@@ -77,6 +77,30 @@ describe('driver diagnostics', () => {
     assert.deepEqual(request!.disksMs, { n1: 0, n2: 40 })
   })
 
+  it('do not call a follower slow for the time that it was down', async () => {
+    const node = await DriverFixture.leading(THREE)
+    put(node)
+    await wait(node, 40)
+    for (const listener of node.events.peerConnected.listeners) listener()
+    await node.agree()
+    assert.deepEqual(
+      node.lines.map(({ slow }) => slow),
+      ['request'],
+    )
+  })
+
+  it('do not call a follower slow for the time that the leader was paused', async () => {
+    const node = await DriverFixture.leading(THREE)
+    put(node)
+    await wait(node, 40)
+    for (const listener of node.events.ticked.listeners) listener(40)
+    await node.agree()
+    assert.deepEqual(
+      node.lines.map(({ slow }) => slow),
+      ['pause', 'request'],
+    )
+  })
+
   it('report a read that waits for confirmation', async () => {
     const node = await DriverFixture.leading(THREE)
     routerAt(node).submit(

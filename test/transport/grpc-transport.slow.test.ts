@@ -112,10 +112,7 @@ describe('the gRPC transport', () => {
     lab.front('n2').target = (mute.address() as AddressInfo).port
     const n1 = await lab.start('n1', { electionMs: ELECTION_MS })
     await lab.until('it says so', () => n1.heard.events.length > 0)
-    assert.match(
-      n1.heard.events[0]!,
-      /^lost n2: n2 at 127.0.0.1:\d+ did not complete the handshake within 500 ms$/,
-    )
+    assert.match(n1.heard.events[0]!, /^lost n2: n2 at 127.0.0.1:\d+ did not respond within 500 ms$/)
     await lab.until('it tries again', () => sockets.size === 1)
     const n2 = await lab.start('n2')
     await lab.until('they are connected', () => n1.heard.isConnected('n2') && n2.heard.isConnected('n1'))
