@@ -21,32 +21,39 @@ x-environment: &environment
   BALSA_PEERS: n1=n1:8001,n2=n2:8001,n3=n3:8001,n4=n4:8001,n5=n5:8001
   # The endpoints that the `balsa` CLI uses inside a container.
   BALSA_ENDPOINTS: n1:7001,n2:7001,n3:7001,n4:7001,n5:7001
+  # The published ports, for the console's links. Keep them the same as in `ports`.
+  BALSA_CONSOLE_ADDRESSES: >-
+    n1=127.0.0.1:${N1_PORT:-7001},
+    n2=127.0.0.1:${N2_PORT:-7002},
+    n3=127.0.0.1:${N3_PORT:-7003},
+    n4=127.0.0.1:${N4_PORT:-7004},
+    n5=127.0.0.1:${N5_PORT:-7005}
 
 services:
   n1:
     <<: *node
     environment: { <<: *environment, BALSA_ID: n1, BALSA_ADVERTISE: 'n1:7001' }
-    ports: ['127.0.0.1:7001:7001']
+    ports: ['127.0.0.1:${N1_PORT:-7001}:7001']
     volumes: ['n1:/data']
   n2:
     <<: *node
     environment: { <<: *environment, BALSA_ID: n2, BALSA_ADVERTISE: 'n2:7001' }
-    ports: ['127.0.0.1:7002:7001']
+    ports: ['127.0.0.1:${N2_PORT:-7002}:7001']
     volumes: ['n2:/data']
   n3:
     <<: *node
     environment: { <<: *environment, BALSA_ID: n3, BALSA_ADVERTISE: 'n3:7001' }
-    ports: ['127.0.0.1:7003:7001']
+    ports: ['127.0.0.1:${N3_PORT:-7003}:7001']
     volumes: ['n3:/data']
   n4:
     <<: *node
     environment: { <<: *environment, BALSA_ID: n4, BALSA_ADVERTISE: 'n4:7001' }
-    ports: ['127.0.0.1:7004:7001']
+    ports: ['127.0.0.1:${N4_PORT:-7004}:7001']
     volumes: ['n4:/data']
   n5:
     <<: *node
     environment: { <<: *environment, BALSA_ID: n5, BALSA_ADVERTISE: 'n5:7001' }
-    ports: ['127.0.0.1:7005:7001']
+    ports: ['127.0.0.1:${N5_PORT:-7005}:7001']
     volumes: ['n5:/data']
 
 volumes:

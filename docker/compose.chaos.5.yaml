@@ -9,6 +9,13 @@ x-disk: &disk
 x-small: &small
   BALSA_MIN_FREE_BYTES: 32MiB
   BALSA_LOG_KEEP_BYTES: 8MiB
+  # The published ports, for the console's links. Keep them the same as in `ports`.
+  BALSA_CONSOLE_ADDRESSES: >-
+    n1=127.0.0.1:17201,
+    n2=127.0.0.1:17202,
+    n3=127.0.0.1:17203,
+    n4=127.0.0.1:17204,
+    n5=127.0.0.1:17205
 
 services:
   n1: { environment: *small, ports: !override ['127.0.0.1:17201:7001'] }

@@ -19,27 +19,48 @@ x-joining: &joining # Starts only when named on the command line.
   cpus: 2
   pids_limit: 200
 
+x-console: &console # The published ports, for the console's links. Keep them the same as in `ports`.
+  BALSA_CONSOLE_ADDRESSES: >-
+    n1=127.0.0.1:17401,
+    n2=127.0.0.1:17402,
+    n3=127.0.0.1:17403,
+    n4=127.0.0.1:17404,
+    n5=127.0.0.1:17405,
+    n6=127.0.0.1:17406
+
 services:
-  n1: { ports: !override ['127.0.0.1:17401:7001'] }
-  n2: { ports: !override ['127.0.0.1:17402:7001'] }
-  n3: { ports: !override ['127.0.0.1:17403:7001'] }
+  n1: { environment: *console, ports: !override ['127.0.0.1:17401:7001'] }
+  n2: { environment: *console, ports: !override ['127.0.0.1:17402:7001'] }
+  n3: { environment: *console, ports: !override ['127.0.0.1:17403:7001'] }
   n4:
     <<: *joining
     # Any member works for BALSA_JOIN, but it must be running when the new node first starts.
     environment:
-      { BALSA_ID: n4, BALSA_JOIN: 'n1:7001', BALSA_ADVERTISE: 'n4:7001', BALSA_PEER_ADVERTISE: 'n4:8001' }
+      <<: *console
+      BALSA_ID: n4
+      BALSA_JOIN: 'n1:7001'
+      BALSA_ADVERTISE: 'n4:7001'
+      BALSA_PEER_ADVERTISE: 'n4:8001'
     ports: ['127.0.0.1:17404:7001']
     volumes: ['n4:/data']
   n5:
     <<: *joining
     environment:
-      { BALSA_ID: n5, BALSA_JOIN: 'n1:7001', BALSA_ADVERTISE: 'n5:7001', BALSA_PEER_ADVERTISE: 'n5:8001' }
+      <<: *console
+      BALSA_ID: n5
+      BALSA_JOIN: 'n1:7001'
+      BALSA_ADVERTISE: 'n5:7001'
+      BALSA_PEER_ADVERTISE: 'n5:8001'
     ports: ['127.0.0.1:17405:7001']
     volumes: ['n5:/data']
   n6:
     <<: *joining
     environment:
-      { BALSA_ID: n6, BALSA_JOIN: 'n4:7001', BALSA_ADVERTISE: 'n6:7001', BALSA_PEER_ADVERTISE: 'n6:8001' }
+      <<: *console
+      BALSA_ID: n6
+      BALSA_JOIN: 'n4:7001'
+      BALSA_ADVERTISE: 'n6:7001'
+      BALSA_PEER_ADVERTISE: 'n6:8001'
     ports: ['127.0.0.1:17406:7001']
     volumes: ['n6:/data']
 

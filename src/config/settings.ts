@@ -76,6 +76,13 @@ export const SETTINGS = Object.freeze({
     'Address that other nodes connect to.',
     dialAddress,
   ),
+  consoleAddresses: {
+    placeholder: 'n1=host:port,…',
+    description: "Addresses of all nodes for the console's links, such as Docker's published ports.",
+    defaultText: 'the advertised addresses',
+    defaultValue: undefined,
+    parse: (text) => parseMembers(text, 'browsers'),
+  } satisfies Setting<ReadonlyMap<NodeId, string>>,
   healthListen: optional(
     'host:port',
     'none',
@@ -354,7 +361,7 @@ function parseOrigin(text: string): string {
   return `${protocol}//${host}`
 }
 
-function parseMembers(text: string): ReadonlyMap<NodeId, string> {
+function parseMembers(text: string, callers = 'other nodes'): ReadonlyMap<NodeId, string> {
   const members = new Map<NodeId, string>()
   const owners = new Map<string, NodeId>()
   const problems: string[] = []
@@ -376,7 +383,7 @@ function parseMembers(text: string): ReadonlyMap<NodeId, string> {
       }
       if (isWildcard(parsed.host)) {
         throw new SettingProblem(
-          `${id} has the wildcard address ${address}, which other nodes cannot connect to; use its host name or IP`,
+          `${id} has the wildcard address ${address}, which ${callers} cannot connect to; use its host name or IP`,
         )
       }
       members.set(id, address)

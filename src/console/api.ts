@@ -18,8 +18,8 @@ export interface Api extends KeysApi, ClientsApi, LocksApi, JobsApi {
   transferLeader(request: { readonly to: string }): { readonly leader: string; readonly term: number }
   raft(request: object): RaftResponse
   /**
-   * If the serving node is about to stop, `moveTo` is the address of another node. A login does not follow the page
-   * there, so `issuedToken` is then revoked.
+   * If the serving node is about to stop, `moveTo` is another node's address, if one is known for this browser. A
+   * login does not follow the page there, so `issuedToken` is then revoked.
    */
   controlNode(request: {
     readonly id: string
@@ -53,4 +53,14 @@ export interface Session {
   readonly user?: string | undefined
   /** Why the request's token was not accepted. */
   readonly refusal?: string | undefined
+  /** Empty if it is unknown how this browser can reach the members. Undefined until the user has access. */
+  readonly addresses?: readonly NodeAddress[]
+}
+
+/** A member's `host:port` as seen from a browser. */
+export interface NodeAddress {
+  readonly id: string
+  readonly address: string
+  /** True for the serving node and those connected to it. */
+  readonly connected: boolean
 }

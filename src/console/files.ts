@@ -35,7 +35,7 @@ export function fileHandler(): (path: string, request: PlainRequest, response: P
       response.end(`${text}\n`)
     }
     // All links are relative, so that a proxy can add a path prefix.
-    if (path === '/console/') return sendText(302, 'The console is at /console.', { Location: '.' })
+    if (path === '/console/') return sendText(302, 'The console is at /console.', { Location: '../console' })
     const file = FILES.get(path)
     if (file === undefined) return sendText(404, 'Not found. The console is at /console.')
     if (method !== 'GET' && method !== 'HEAD')

@@ -126,7 +126,8 @@ function callerOf(
     if (!response.writableFinished) controller.abort()
   })
   const isLoopback = usesLoopback(request)
-  const isSecure = isLoopback || request.headers.origin!.startsWith('https://')
+  const pageOrigin = request.headers.origin!
+  const isSecure = isLoopback || pageOrigin.startsWith('https://')
   const authorization = isSecure ? request.headers.authorization : undefined
   const account = accountOf(request)
   let onCanceled: (() => void) | undefined
@@ -135,6 +136,7 @@ function callerOf(
     account,
     address: account?.address,
     authorization,
+    pageOrigin,
     isSecure,
     isLoopback,
     isLocal: isLoopback && isOwnLocalPage(request),

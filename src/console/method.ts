@@ -44,6 +44,8 @@ export interface ConsoleDeps {
  */
 export interface ConsoleCaller extends Caller {
   readonly user: CallerIdentity
+  /** The origin in its address bar. */
+  readonly pageOrigin: string
   /** True if it uses TLS or loopback. */
   readonly isSecure: boolean
   readonly isLoopback: boolean

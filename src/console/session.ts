@@ -4,6 +4,7 @@ import { unauthenticated, nameOf } from '../kv/access/identity.ts'
 import { toError } from '../wire/error-detail.ts'
 import { timeOfDay } from '../clock.ts'
 import { NO_CHANGE } from '../wire/access-control.ts'
+import { addressesFor } from './addresses.ts'
 import { ConsoleStore } from './keys/store.ts'
 import type { ConsoleCaller, ConsoleDeps, Methods } from './method.ts'
 
@@ -11,24 +12,18 @@ import type { ConsoleCaller, ConsoleDeps, Methods } from './method.ts'
 const LOGIN_MS = 12 * 3600_000
 
 /** Returns the methods that check whether a login is required, log in and log out. */
-export function sessionMethods({
-  config,
-  description,
-  replica,
-  callers,
-  clock,
-  signer,
-  router,
-}: ConsoleDeps): Methods<'session' | 'login' | 'logout'> {
+export function sessionMethods(deps: ConsoleDeps): Methods<'session' | 'login' | 'logout'> {
+  const { config, description, replica, callers, clock, signer, router } = deps
   return {
-    session(_request, { user, isSecure }) {
+    session(_request, { user, isSecure, pageOrigin }) {
       const { accessControl } = replica
       const { clusterName, version } = description
       const clusterIdentity = Buffer.from(replica.cluster.identity ?? []).toString('hex')
       const node = { node: config.id, clusterName, clusterIdentity, version }
-      if (!accessControl.enabled) return { ...node, access: 'open' }
+      const addresses = addressesFor(deps, pageOrigin)
+      if (!accessControl.enabled) return { ...node, addresses, access: 'open' }
       const refusal = accessControl.refusalOf(user, ANY_USER)
-      if (refusal === undefined) return { ...node, access: 'logged-in', user: nameOf(user) }
+      if (refusal === undefined) return { ...node, addresses, access: 'logged-in', user: nameOf(user) }
       return {
         ...node,
         access: isSecure ? 'logged-out' : 'insecure',

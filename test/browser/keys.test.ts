@@ -54,6 +54,7 @@ describe('the Keys page', { skip: NO_BROWSER }, () => {
     await press(page, 'Copy all…')
     await page.getByLabel('New prefix').fill('users/25')
     assert.equal(await region(page, 'command'), 'balsa copy users/15 users/25')
+    await see(page, `BALSA_ENDPOINTS=${new URL(page.url()).host}`)
     await press(page, 'Copy 10,000 keys')
     await see(page, 'Copied 10,000 keys.')
     await follow(page, 'users/')

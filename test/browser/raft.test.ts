@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { Browser } from 'playwright-core'
 import { balsa } from '../cli/support/balsa.ts'
+import { TcpProxy } from '../conformance/transport-grpc-lab.ts'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
 import { callConsole } from '../support/console.ts'
 import { allFeatures, startLiveNode } from '../support/live-cluster.ts'
@@ -79,6 +80,21 @@ describe('the Raft page', { skip: NO_BROWSER }, () => {
     await assert.rejects(callConsole(node.clientAddress, 'controlNode', request), {
       code: 'PERMISSION_DENIED',
     })
+  })
+
+  it('stays at a tunnel when its own node is stopped', async (t) => {
+    await settled()
+    const tunnel = new TcpProxy()
+    await tunnel.listen()
+    t.after(() => tunnel.close())
+    tunnel.target = Number(at('n1').split(':')[1])
+    await using tab = await openConsole(browser, tunnel.address, 'raft', { expectedErrors: /net::ERR_/ })
+    await tab.page.getByText('this page loses its connection').waitFor()
+    await tab.page.getByRole('button', { name: 'Crash n1' }).click()
+    await tab.page.getByText('Check any tunnel').waitFor()
+    await callConsole(at('n2'), 'controlNode', { id: 'n1', action: 'start' })
+    await tab.page.getByText('Check any tunnel').waitFor({ state: 'hidden' })
+    assert.equal(new URL(tab.page.url()).host, tunnel.address)
   })
 
   it('switches to another node when its own is stopped', async () => {

@@ -95,7 +95,14 @@ describe('the console is served', () => {
   it('with no other files or methods', async () => {
     for (const path of ['/console/../handler.js', '/console/handler.js', '/console/api/constructor'])
       assert.equal((await byHttp1('GET', path)).status, 404, path)
-    assert.equal((await byHttp1('GET', '/console/')).headers.location, '.')
+  })
+
+  it("with a redirect for a trailing slash, which keeps a proxy's address and prefix", async () => {
+    const { location } = (await byHttp1('GET', '/console/')).headers
+    assert.equal(
+      new URL(String(location), 'https://proxy.test/kv/console/').href,
+      'https://proxy.test/kv/console',
+    )
   })
 
   it('with a clear error for a bad request', async () => {

@@ -1,6 +1,7 @@
 import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 import { toError } from '../../wire/error-detail.ts'
+import { addressesFor } from '../addresses.ts'
 import type { ConsoleCaller, ConsoleDeps, Methods } from '../method.ts'
 import { revokeToken } from '../session.ts'
 import { type Member, RaftCollector, REPORT } from './collector.ts'
@@ -58,12 +59,13 @@ export function raftMethods(deps: ConsoleDeps): Methods<'raft' | 'controlNode'> 
         throw new InvalidArgumentError(
           `${id} is the last node that can serve the console: start another one first`,
         )
+      const moveTo = addressesFor(deps, caller.pageOrigin).find((each) => each.id === other.id)?.address
       // Revoking needs a leader, and stopping a node must work without one.
-      if (request.issuedToken !== undefined)
+      if (moveTo !== undefined && request.issuedToken !== undefined)
         await revokeToken(deps.router, request.issuedToken, caller).catch(() => {})
       // There is no caller left to report a failure to. The page will show that the node is still running.
       clock.after(SHUTDOWN_DELAY_MS, () => void controlNode!(id, action).catch(() => {}))
-      return { moveTo: other.clientAddress }
+      return moveTo === undefined ? {} : { moveTo }
     },
   }
 }

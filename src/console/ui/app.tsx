@@ -4,6 +4,7 @@ import { forgetToken, issuedToken, useCall } from './calls.ts'
 import { ErrorNotice } from './components.tsx'
 import { Login } from './login.tsx'
 import { Logout } from './logout.tsx'
+import { OtherNodes } from './other-nodes.tsx'
 import { type Page, PAGES } from './pages.ts'
 import { href, isOtherCluster, type PageProps, useRoute } from './route.ts'
 import { Shortcuts } from './shortcuts.tsx'
@@ -69,7 +70,7 @@ export function App() {
         {error?.code === 'DISCONNECTED' ? (
           <p class="notice warn" role="alert">
             The connection to {session?.node ?? 'the node'} was lost, so this page may be out of date.
-            Reconnecting… You can also open the console on any other node.
+            Reconnecting… {session && <OtherNodes session={session} />}
           </p>
         ) : (
           <ErrorNotice error={error} />

@@ -32,3 +32,14 @@ export function Dialog({ title, onClose, children }: DialogProps) {
     </dialog>
   )
 }
+
+/** Goes with a command to copy, which would otherwise run on whichever cluster has the default ports. */
+export function EndpointsHint() {
+  const port = location.port || (location.protocol === 'https:' ? 443 : 80)
+  return (
+    <p class="muted">
+      To run commands on this cluster, set <code>{`BALSA_ENDPOINTS=${location.hostname}:${port}`}</code>
+      {location.protocol === 'https:' && ' and your TLS options'}.
+    </p>
+  )
+}

@@ -23,6 +23,8 @@ export interface ComposeClusterOptions {
   readonly basePort?: number
   /** Whether the nodes use TLS, meaning that `docker/compose.tls.yaml` is among the files. */
   readonly hasTls?: boolean
+  /** Variables for the Compose files. */
+  readonly env?: Readonly<Record<string, string>>
 }
 
 /** A cluster of real containers, from the project's unmodified Compose files. */
@@ -34,12 +36,15 @@ export class ComposeCluster {
   /** A client's certificates, if the nodes use TLS. */
   tls: TlsOptions | undefined
   readonly #clients: BalsaClient[] = []
+  readonly #env: NodeJS.ProcessEnv
 
   private constructor({
     files = ['docker-compose.yaml'],
     count = 3,
     basePort = 7001,
+    env,
   }: ComposeClusterOptions) {
+    this.#env = { ...process.env, ...env }
     this.files = files.map((file) => join(ROOT, file))
     this.ids = Array.from({ length: count }, (_, i) => `n${i + 1}`)
     this.endpoints = this.ids.map((_, i) => `127.0.0.1:${basePort + i}`)
@@ -85,7 +90,7 @@ export class ComposeCluster {
 
   /** Runs `docker compose` on this project. Resolves to its standard output, or rejects with its error output. */
   async compose(...args: string[]): Promise<string> {
-    const options = { cwd: ROOT, maxBuffer: 64 * 1024 * 1024 }
+    const options = { cwd: ROOT, env: this.#env, maxBuffer: 64 * 1024 * 1024 }
     const { stdout } = await execute(
       'docker',
       ['compose', ...this.files.flatMap((file) => ['--file', file]), ...args],

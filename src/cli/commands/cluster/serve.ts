@@ -36,7 +36,7 @@ the data, 70 internal error. The last line of the log explains what to do.`
 
 /** The headings of the help, each with the settings under it. A setting belongs to the first that matches. */
 const HELP_GROUPS: readonly (readonly [heading: string, keys: RegExp])[] = [
-  ['Options:', /^(id|data|memory|cors)$|listen$|advertise$/i],
+  ['Options:', /^(id|data|memory|cors|consoleAddresses)$|listen$|advertise$/i],
   [
     'Cluster:',
     /^(peers|join|joinAs|bootstrap|selfRepair|voters|removeAfterMs|leaderPriority|clusterName)$|Feature|Handover/,
@@ -162,8 +162,19 @@ async function runNode(
   }
   const { clientAddress, peerAddress, healthAddress } = node
   const { dataDir, memory: memoryLimitBytes, memorySource } = config
+  const published = config.consoleAddresses?.get(config.id)
+  const consoleUrl = published && `${config.tlsCert ? 'https' : 'http'}://${published}/console`
   logger.info(
-    { clientAddress, peerAddress, healthAddress, dataDir, memoryLimitBytes, memorySource, pid: process.pid },
+    {
+      consoleUrl,
+      clientAddress,
+      peerAddress,
+      healthAddress,
+      dataDir,
+      memoryLimitBytes,
+      memorySource,
+      pid: process.pid,
+    },
     'the node is up',
   )
   const restart = new Promise<undefined>((resolve) => {

@@ -7,7 +7,8 @@ import { summaryOf } from '../../../health/summaries.ts'
 import type { Session } from '../../api.ts'
 import type { NodeOverview } from '../../cluster/messages.ts'
 import { ErrorNotice } from '../components.tsx'
-import { hrefOnNode, type PageProps } from '../route.ts'
+import { addressOf, OtherNodes } from '../other-nodes.tsx'
+import type { PageProps } from '../route.ts'
 import { Facts } from './facts.tsx'
 import { Plots, Swatch } from './plots.tsx'
 import { TransferLeadership } from './transfer.tsx'
@@ -43,7 +44,7 @@ export function ClusterPage({ session }: PageProps) {
         <div class={error && 'cluster-stale'}>
           <div class="cluster-nodes">
             {overview.nodes.map((node, index) => (
-              <NodeCard key={node.id} {...{ node, index, overview }} />
+              <NodeCard key={node.id} address={addressOf(node.id, session)} {...{ node, index, overview }} />
             ))}
           </div>
           <Facts overview={overview} />
@@ -81,25 +82,28 @@ function DisconnectedNotice({
   readonly overview: ClusterState
   readonly session: Session
 }) {
-  const others = nodes.filter(({ id, clientAddress }) => id !== self && clientAddress !== '')
+  // Behind a tunnel or a proxy, the node itself may be healthy.
+  const silent = addressOf(self, session) ? `${self}, which serves this page,` : location.host
   return (
     <p class="notice bad cluster-lost" role="alert">
-      <strong>{self}, which serves this page, is not responding.</strong> Showing data as of{' '}
-      {new Date(at).toLocaleTimeString()}. Reconnecting…
-      {others.length > 0 && ' Or open the console on another node:'}
-      {others.map(({ id, clientAddress }) => (
-        <a href={hrefOnNode(clientAddress, session)}>{id}</a>
-      ))}
+      <strong>{silent} is not responding.</strong> Showing data as of {new Date(at).toLocaleTimeString()}.
+      Reconnecting…{' '}
+      <OtherNodes
+        session={session}
+        wasUp={({ id }) => nodes.some((node) => node.id === id && node.reachable)}
+      />
     </p>
   )
 }
 
 function NodeCard({
   node,
+  address,
   index,
   overview,
 }: {
   readonly node: NodeOverview
+  readonly address: string | undefined
   readonly index: number
   readonly overview: ClusterState
 }) {
@@ -132,7 +136,7 @@ function NodeCard({
         <span class={`badge ${tone}`}>{condition}</span>
       </header>
       <p class="muted">
-        {node.clientAddress}
+        {address ?? (node.clientAddress && `advertises ${node.clientAddress}`)}
         {id === overview.self && ' · serving this page'}
       </p>
       {problems.map(({ kind, message }) => (

@@ -2,7 +2,7 @@ import { useLayoutEffect, useState } from 'preact/hooks'
 import { formatTime, parseTime } from '../../../config/times.ts'
 import type { Bytes, ChangedKey, ChangePeriod, MissingPeriod } from '../../keys/types.ts'
 import { useCall } from '../calls.ts'
-import { Dialog, ErrorNotice } from '../components.tsx'
+import { Dialog, EndpointsHint, ErrorNotice } from '../components.tsx'
 import { type Column, Table } from '../table.tsx'
 import { bytesOf, escapeKey } from './bytes.ts'
 import { useChangedKeys } from './change-search.ts'
@@ -158,6 +158,7 @@ function Results({ prefix, sinceMs, period }: Query & { period: ChangePeriod }) 
           </pre>
         </div>
       ))}
+      <EndpointsHint />
       {isRestricted && (
         <p class="muted">On the command line, you need permission to read the whole prefix.</p>
       )}

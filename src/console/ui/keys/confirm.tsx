@@ -1,7 +1,7 @@
 import type { ComponentChildren } from 'preact'
 import { useState } from 'preact/hooks'
 import type { CallError } from '../calls.ts'
-import { Dialog, ErrorNotice } from '../components.tsx'
+import { Dialog, EndpointsHint, ErrorNotice } from '../components.tsx'
 import type { EquivalentCommand } from './commands.ts'
 
 /** The callbacks for closing a dialog that modifies keys. */
@@ -78,6 +78,7 @@ export function Confirm({
           </button>
         </div>
         {command?.note && <p class="muted">{command.note}</p>}
+        {command && <EndpointsHint />}
       </div>
     </Dialog>
   )

@@ -5,6 +5,7 @@ import type { Session } from '../../api.ts'
 import type { NodeAction, RaftResponse, ShownNode } from '../../raft/types.ts'
 import { call, forgetToken, issuedToken, useCall } from '../calls.ts'
 import { ErrorNotice } from '../components.tsx'
+import { addressOf } from '../other-nodes.tsx'
 import { hrefOnNode, type PageProps } from '../route.ts'
 import { Elections } from './elections.tsx'
 import { Logs } from './logs.tsx'
@@ -120,7 +121,7 @@ function Servers({
         {elections[0] && <p>{outcomeOf(elections[0])}</p>}
         <p class="raft-note">
           {mayControl
-            ? `Crash kills the process, so a leader's followers have to detect the failure. Stop lets a leader hand over first. If you crash or stop ${self}, this page switches to another node.`
+            ? `Crash kills the process, so a leader's followers have to detect the failure. Stop lets a leader hand over first. If you crash or stop ${self}, this page ${addressOf(self, session) ? 'switches to another node' : 'loses its connection'}.`
             : 'In a cluster from balsa cluster start, an administrator can stop and start nodes here.'}
           {nodes.some(({ contact }) => contact === 'silent') &&
             ' A node with no report is hung or running an older release.'}
