@@ -249,6 +249,7 @@ export const PATHS = {
     'docker/',
     'docker-compose.yaml',
     'deploy/compose/',
+    'src/console/addresses.ts',
     'src/tools/chaos/',
     'src/config/',
   ],

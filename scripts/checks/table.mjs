@@ -99,7 +99,7 @@ export const CHECKS = [
   check('released-examples', 360, "changes in what the last release's examples do", campaign('released-examples'), { gate: 'change' }),
   check('site', 240, 'broken links, search and layout on the website', 'npm test -- test/site --timeout 900', { gate: 'change', needs: ['chromium'], usesOwnNode: true }),
   check('release', 900, 'executables and packages that fail once downloaded', campaign('release'), { gate: 'change, last', needs: ['qemu', 'systemd', 'lintian'], usesOwnNode: true, needsCommit: true }),
-  check('docker', 600, 'bugs in the image and the Compose files', 'bash .ci/docker', { gate: 'change, last', usesOwnNode: true }),
+  check('docker', 600, 'bugs in the image and the Compose files', 'bash .ci/docker', { gate: 'change, last', needs: ['chromium'], usesOwnNode: true }),
   check('kubernetes', 625, 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,upgrade,lose-majority'), KUBERNETES),
   check('kubernetes-rollouts', 490, 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), KUBERNETES),
   check('kubernetes-restores', 910, 'clusters that an interrupted restore splits', campaign('kubernetes --only restore,recover,install-restore'), KUBERNETES),
