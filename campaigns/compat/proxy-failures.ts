@@ -141,8 +141,10 @@ async function startClients({ proxy, links }: Route): Promise<(event: Promise<un
 
 async function statusOf(session: ClientHttp2Session, path: string): Promise<number> {
   const request = session.request({ ':path': path }).resume()
-  const [headers] = await once(request, 'response', { signal: AbortSignal.timeout(CALL_MS) })
-  return (headers as { ':status': number })[':status']
+  const [headers] = (await once(request, 'response', { signal: AbortSignal.timeout(CALL_MS) })) as [
+    { ':status': number },
+  ]
+  return headers[':status']
 }
 
 async function holdLongElection(cluster: BalsaCluster): Promise<void> {

@@ -42,12 +42,14 @@ export class Balancers implements Entrances {
 
   async steerTo(node: NodeProcess): Promise<void> {
     for (const [other, link] of this.#links) if (other !== node) link.close()
+    this.#limitTcpTo([this.#links.get(node)!])
     // The health checks failed while the nodes were starting.
     await sleep(RISE_MS)
   }
 
   async openAll(): Promise<void> {
     for (const link of this.#links.values()) await link.open()
+    this.#limitTcpTo([...this.#links.values()])
     await sleep(RISE_MS)
   }
 
@@ -71,5 +73,11 @@ export class Balancers implements Entrances {
       await balancer.open()
     }
     await Promise.all([...this.#balancers.values()].map(restart))
+  }
+
+  /** Unlike the proxies, the TCP balancer does not skip a link that is closed. */
+  #limitTcpTo(links: readonly Forwarder[]): void {
+    const balancer = this.#balancers.get('tcp')
+    if (balancer instanceof Forwarder) balancer.targets = links.map(({ address }) => address)
   }
 }

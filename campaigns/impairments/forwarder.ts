@@ -11,8 +11,8 @@ const HOST = '127.0.0.1'
  */
 export class Forwarder {
   readonly address: string
+  targets: readonly string[]
   readonly #port: number
-  readonly #targets: readonly string[]
   readonly #sockets = new Set<Socket>()
   #server: Server | undefined
   #turn = 0
@@ -21,7 +21,7 @@ export class Forwarder {
   private constructor(port: number, targets: readonly string[]) {
     this.address = `${HOST}:${port}`
     this.#port = port
-    this.#targets = targets
+    this.targets = targets
   }
 
   static async start(targets: readonly string[]): Promise<Forwarder> {
@@ -58,7 +58,7 @@ export class Forwarder {
   #forward(caller: Socket): void {
     caller.on('error', () => {})
     if (this.#isSilent) return
-    const port = Number(this.#targets[this.#turn++ % this.#targets.length]!.split(':')[1])
+    const port = Number(this.targets[this.#turn++ % this.targets.length]!.split(':')[1])
     const target = connect({ host: HOST, port, noDelay: true }).on('error', () => {})
     this.#pass(caller, target)
     this.#pass(target, caller)

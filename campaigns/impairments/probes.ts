@@ -47,6 +47,7 @@ export class Probe {
 
   /** Forgets the waits so far, but not an error. */
   reset(): void {
+    this.#error &&= `before the impairment: ${this.#error}`
     this.#longestMs = 0
     this.#waitingSince &&= Math.max(this.#waitingSince, Date.now())
   }
