@@ -197,6 +197,8 @@ async function checkLongWait(route: Route): Promise<void> {
 
 async function waitAtFirstNode(route: Route): Promise<Record<keyof typeof LOCK, Waiter>> {
   await closeLinks(route.links.slice(1))
+  // A call's few retries may all go to closed links, until the health checks have found them.
+  await sleep(RISE_MS)
   const waiters = { balsa: await startWaiter(route, 'balsa'), etcd: await startWaiter(route, 'etcd') }
   await openAll(route)
   return waiters

@@ -15,10 +15,14 @@ const BALLAST_VALUE_BYTES = 128 * 1024
 /** Both systems have closed a silent connection by then, so later entries are not waiting in it. */
 const DISCONNECT_MS = 6000
 const BREAK_MS = 1000
+/** The node's own view, or that of the others. */
+const CUT_OFF = /^(no leader|unreachable)/
 
 export interface Impairment {
   /** What `balsa status` must say about the node. Absent if no node stays impaired. */
   readonly cause?: RegExp
+  /** The same through a balancer, if it differs. */
+  readonly balancedCause?: RegExp
   readonly needsBalancers?: boolean
   /** Smaller sizes, so that a few megabytes have the effect of hundreds. No timeout differs from its default. */
   readonly flags?: Partial<Record<System, string>>
@@ -47,6 +51,7 @@ const TABLE = {
   },
   'cut-from-peers': {
     cause: /^no leader/,
+    balancedCause: CUT_OFF,
     begin: ({ cluster, victim }) => cluster.network.setLinksOf(victim, { isCut: true }),
   },
   'cut-from-clients': {
@@ -55,10 +60,12 @@ const TABLE = {
   },
   'cannot-send': {
     cause: /^no leader/,
+    balancedCause: CUT_OFF,
     begin: ({ cluster, victim }) => cluster.network.setLinksOf(victim, { isCut: true, only: 'sent' }),
   },
   'cannot-receive': {
     cause: /^no leader/,
+    balancedCause: CUT_OFF,
     begin: ({ cluster, victim }) => cluster.network.setLinksOf(victim, { isCut: true, only: 'received' }),
   },
   snapshot: {

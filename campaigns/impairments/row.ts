@@ -64,8 +64,10 @@ async function startClient({ client, via }: Column, row: Row, scene: Scene, prob
       return startWaiters(scene, via, probes)
     case 'commands':
       return startCommands(scene, via, probes)
-    case 'status':
-      return startStatus(scene, via, probes, IMPAIRMENTS[row.impairment].cause!)
+    case 'status': {
+      const { cause, balancedCause = cause } = IMPAIRMENTS[row.impairment]
+      return startStatus(scene, via, probes, via === 'direct' ? cause! : balancedCause!)
+    }
     case 'etcd-go':
       return startEtcdGo(scene, via, probes)
     default:
