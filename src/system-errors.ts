@@ -32,7 +32,12 @@ export function describeSocketError(error: Error): string {
   if (!isSystemError(error)) return error.message
   const { address, code, hostname, port } = error
   const place = address === undefined ? hostname : `${address}:${port}`
-  return `${reasonOf(error)} (${place === undefined ? code : `${code} ${place}`})`
+  const description = `${reasonOf(error)} (${place === undefined ? code : `${code} ${place}`})`
+  // Docker removes the name of a stopped container, which looks like a problem with DNS.
+  const mayBeContainer = error.syscall === 'getaddrinfo' && hostname?.includes('.') === false
+  return mayBeContainer
+    ? `${description}; if it is a container, it is stopped or on another network`
+    : description
 }
 
 /** True if nothing serves an address. A TCP proxy with no node behind it accepts a connection, and then resets it. */

@@ -235,7 +235,10 @@ export class PeerStreams {
       // This is an unknown node, or one impersonating a connected peer. Neither affects the open stream.
       if (reason === this.#lastUnknownReason) return
       this.#lastUnknownReason = reason
-      logger.warn({ peer: id, reason }, 'connection refused')
+      logger.warn(
+        { peer: id, reason },
+        known && !refused ? 'a second connection to a connected peer failed' : 'connection refused',
+      )
       if (!known && id !== undefined) handler.disconnected(id, reason, refused)
       return
     }

@@ -43,7 +43,7 @@ describe('the advice for a cluster that is reachable', () => {
 describe('the advice for a cluster that is unreachable', () => {
   it('covers containers as well as a local cluster', () => {
     const { advice } = explain(new UnavailableError('no node is reachable'))
-    assert.match(advice, /`docker compose start` for containers.*`balsa cluster start`/)
+    assert.match(advice, /`docker compose up -d` for containers.*`balsa cluster start`/)
   })
 })
 
