@@ -32,6 +32,7 @@ export class LogWriter {
   #deferred: Message[] = []
   /** The messages waiting for the write in progress, or undefined if no write is in progress. */
   #inFlightMessages: Message[] | undefined
+  #inFlightWrites = 0
   /** The newest term passed to `add`, or 0 if there was none. */
   #term: Term = 0
   #last = Promise.resolve()
@@ -54,6 +55,14 @@ export class LogWriter {
   /** True if a write is in progress. */
   get busy(): boolean {
     return this.#inFlightMessages !== undefined
+  }
+
+  /**
+   * How long the write in progress has been running, if the core knows nothing of it and has added nothing since.
+   * Otherwise 0. Such a write only trims the log or stores fast writes.
+   */
+  get unnoticedMs(): number {
+    return this.#inFlightWrites + this.#writes.length === 0 ? this.#stopwatch.runningMs : 0
   }
 
   /** Resolves when the write in progress has finished, successfully or not. */
@@ -107,6 +116,7 @@ export class LogWriter {
     const writes = this.#writes.splice(0, reset === -1 ? this.#writes.length : Math.max(reset, 1))
     const deferred = this.#writes.length === 0 ? this.#deferred.splice(0) : []
     this.#inFlightMessages = deferred.filter(({ term }) => term >= this.#term)
+    this.#inFlightWrites = writes.length
     const held = reset === 0 ? undefined : this.#fastWrites.changes()
     this.#stopwatch.start()
     this.#last = this.#write(writes, held, reset === 0)

@@ -78,6 +78,23 @@ describe('a leader whose log hangs', () => {
       writeFor(cluster, 2500)
       assert.ok(followers.includes(cluster.leader))
     }))
+
+  it('has one even if the write that hangs only trims the log', () =>
+    SimulatedCluster.run(
+      3,
+      () => ({ checkpointIntervalMs: 5000, logKeepBytes: 0 }),
+      (cluster) => {
+        const { followers, leader } = cluster
+        cluster.advance(10_000)
+        cluster.write('v'.repeat(6000))
+        // The leader adds an entry with the time, and trims after the next checkpoint.
+        cluster.advance(2000)
+        cluster.hangDisk(leader, 'log')
+        cluster.advance(8000)
+        writeFor(cluster, 2500)
+        assert.ok(followers.includes(cluster.leader))
+      },
+    ))
 })
 
 describe('no node is stale', () => {
