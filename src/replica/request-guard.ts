@@ -3,7 +3,7 @@ import type { PendingWrite } from './pending.ts'
 import { DetailsGuard } from './writes/details-guard.ts'
 import { lockoutRefusal } from './writes/lockout.ts'
 import type { Proposals } from './writes/proposals.ts'
-import { upgradeRequired, tooBusy } from './refusals.ts'
+import { notApplied, upgradeRequired, tooBusy } from './refusals.ts'
 import type { FeatureLevels } from './peers/feature-levels.ts'
 import type { Peers } from './peers/peers.ts'
 import type { ServingGuard } from './peers/serving-guard.ts'
@@ -69,7 +69,11 @@ export class RequestGuard {
     const { levels, peers, spaceGuard, state } = this.#deps
     if (!levels.allows(featureLevel)) {
       const holders = levels.holdersBelow(featureLevel)
-      return holders.length > 0 ? levelHeld(featureLevel, holders) : upgradeRequired()
+      if (holders.length > 0) return levelHeld(featureLevel, holders)
+      // A new leader may have yet to apply the entry that raised the level.
+      return state.machine.applied.term < term && levels.own >= featureLevel
+        ? notApplied()
+        : upgradeRequired()
     }
     if (operation?.type === 'rights' && !this.#acceptsCertificates) {
       const isCaughtUp = role === 'leader' && state.machine.applied.term === term
