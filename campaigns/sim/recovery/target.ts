@@ -40,7 +40,7 @@ export interface Outage {
 
 /** The world, with the checks that the target notifies. */
 interface TargetHost extends RecoveryView {
-  readonly archives: { damaged(dir: string): void }
+  readonly archives: { damaged(dir: string): void; extendedBackward(dir: string): void }
   readonly encryption: { readonly identities: readonly string[]; stored(name: string, content: Buffer): void }
 }
 
@@ -101,6 +101,8 @@ export class Target {
     world.encryption.stored(name, content)
     const { dir, base } = posix.parse(name)
     const isBase = base.startsWith('base-')
+    const bases = isBase ? [...this.objectsIn(dir).keys()].filter((each) => each.includes('/base-')) : []
+    if (bases.length > 1 && bases.every((each) => each >= name)) world.archives.extendedBackward(dir)
     const mayDamage = world.plan.encrypts && world.isInjectingFaults && dir !== ''
     if (mayDamage && this.#rng.chance(isBase ? 0.15 : 0.01)) {
       this.#damaged.set(name, FORMAT_BYTES + this.#rng.below(content.length - FORMAT_BYTES))

@@ -91,6 +91,12 @@ export class ArchiveChecks {
     if (dir !== undefined) dir.mayHaveGap = dir.isDamaged = true
   }
 
+  /** A former leader's first base has arrived after that of its successor, which had to archive nothing earlier. */
+  extendedBackward(name: string): void {
+    const dir = this.#dirs.get(name)
+    if (dir !== undefined) dir.mayHaveGap = true
+  }
+
   stepped(cluster: ClusterView, before: Step, after: Step): void {
     const dir = this.track(cluster, after)
     if (dir === undefined) return
