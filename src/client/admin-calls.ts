@@ -1,7 +1,6 @@
 import { type BalsaError, PermissionDeniedError, UnauthenticatedError } from '../errors.ts'
 import { type CallOptions, checkOptions, checkTimeout, signalOf } from './arguments.ts'
-import type { MembersResponse } from '../wire/members.ts'
-import { callCluster, callRuntime } from './cluster-call.ts'
+import { callCluster, callRuntime, isNodeUnavailable, MAX_BALANCED_ATTEMPTS } from './cluster-call.ts'
 import { promiseOf } from './promise.ts'
 import {
   type AccessControl,
@@ -69,42 +68,36 @@ export function callMembers(
     const { force = false } = checkOptions(options, knownOptions) ?? {}
     const request = changeRequest(changes, force)
     const { connector } = deps.runtime
-    const send: Send<MembersResponse> = (leader, remainingMs, signal) =>
-      connector.askMembers(leader, request, remainingMs, signal)
-    const response =
-      changes.length === 0
-        ? readFromLeader(deps, name, options, send)
-        : callLeader(deps, name, options, (leader, remainingMs) => send(leader, remainingMs, options?.signal))
-    response.then(({ members }) => resolve(members), reject)
+    callNode(deps, name, changes.length > 0 ? 'write' : 'read', options, (endpoint, remainingMs, signal) =>
+      connector.askMembers(endpoint, request, remainingMs, signal),
+    ).then(({ members }) => resolve(members), reject)
   })
 }
 
-type Send<Result> = (
-  endpoint: string,
-  remainingMs: number,
-  signal: AbortSignal | undefined,
-) => Promise<Result>
-
-/** Like `callLeader`, for a call that may be repeated. A load balancer may pass it to a node that is impaired. */
-export function readFromLeader<Result>(
+/** Makes a unary call at the leader's endpoint. If that is a load balancer, it may pass the call to an impaired node. */
+export function callNode<Result>(
   deps: ClientDeps,
   name: string,
+  kind: 'read' | 'write',
   options: CallOptions | undefined,
-  send: Send<Result>,
+  send: (endpoint: string, remainingMs: number, signal: AbortSignal | undefined) => Promise<Result>,
 ): Promise<Result> {
   const { connector, anonymous = connector, clock } = deps.runtime
+  const isWrite = kind === 'write'
   const signal = options?.signal
-  return callLeader(deps, name, options, (leader, timeoutMs) =>
-    deps.addresses.mayBeBalancer(leader)
-      ? callCluster(callRuntime(anonymous, clock), {
-          endpoints: [leader],
-          timeoutMs,
-          isWrite: false,
-          send,
-          signal,
-        })
-      : send(leader, timeoutMs, signal),
-  )
+  let refusals = 0
+  return callLeader(deps, name, options, (leader, timeoutMs) => {
+    if (!deps.addresses.mayBeBalancer(leader)) return send(leader, timeoutMs, signal)
+    return callCluster(callRuntime(anonymous, clock), {
+      endpoints: [leader],
+      timeoutMs,
+      isWrite,
+      // A write reports its own abort, as an unknown outcome.
+      signal: isWrite ? undefined : signal,
+      send: (endpoint, remainingMs, canceled) => send(endpoint, remainingMs, isWrite ? signal : canceled),
+      retries: (error) => isNodeUnavailable(error) && ++refusals < MAX_BALANCED_ATTEMPTS,
+    })
+  })
 }
 
 /**

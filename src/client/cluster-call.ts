@@ -29,8 +29,8 @@ const LEADER_SEARCH_MS = 2000
 const RETRY_MS = 100
 
 /** So few endpoints may be load balancers, where the next connection reaches another node. */
-const MAX_BALANCERS = 2
-const MAX_BALANCED_ATTEMPTS = 8
+export const MAX_BALANCERS = 2
+export const MAX_BALANCED_ATTEMPTS = 8
 
 export type Hello = Pick<ServerHello, 'clusterId' | 'identity' | 'isStale' | 'leader' | 'nodeId'>
 

@@ -7,10 +7,8 @@ import {
 } from '../errors.ts'
 import type { StatusResponse } from '../wire/cluster.ts'
 import { anyOf } from './abort-signals.ts'
+import { MAX_BALANCED_ATTEMPTS } from './cluster-call.ts'
 import type { Connector } from './runtime.ts'
-
-/** Connections per endpoint. A load balancer may pass each to another node, and some of those may be down. */
-const MAX_ATTEMPTS = 4
 
 export interface Probe {
   readonly endpoint: string
@@ -38,20 +36,24 @@ export class StatusProbes {
     this.#signal = signal
   }
 
-  /** Queries an endpoint about all members. Until some endpoint has responded, a failed or silent one is dialed again. */
-  async survey(endpoint: string): Promise<Probe> {
+  /**
+   * Queries an endpoint about all members. A load balancer may pick a node that is down or cut off, so it is dialed
+   * again until some node that knows a leader has responded.
+   */
+  async survey(endpoint: string, mayBeBalancer: boolean): Promise<Probe> {
     const deadline = this.#clock.now() + this.#timeoutMs
+    const maxAttempts = mayBeBalancer ? MAX_BALANCED_ATTEMPTS : 1
     const attempts: Promise<Probe>[] = []
     let leftMs = this.#timeoutMs
     let result: Probe | undefined
     do {
       attempts.push(this.#query(endpoint, leftMs, Math.ceil(leftMs / 2)))
-      const settled = firstResponse(attempts).then((probe) => void (result = probe))
-      await waitAtMost(this.#clock, this.#timeoutMs / (MAX_ATTEMPTS + 1), settled)
-      if (result !== undefined && !(result.response instanceof UnavailableError)) break
+      const settled = bestResponse(attempts).then((probe) => void (result = probe))
+      await waitAtMost(this.#clock, this.#timeoutMs / (maxAttempts + 1), settled)
+      if (isFailure(result?.response) && !(result.response instanceof UnavailableError)) break
       leftMs = Math.floor(deadline - this.#clock.now())
-    } while (attempts.length < MAX_ATTEMPTS && leftMs > 0 && !this.#hasSurvey)
-    return firstResponse(attempts)
+    } while (attempts.length < maxAttempts && leftMs > 0 && !this.#hasSurvey)
+    return bestResponse(attempts)
   }
 
   /** Starts to query the nodes at these addresses about themselves, each only once. */
@@ -85,7 +87,7 @@ export class StatusProbes {
     const signal = anyOf(this.#signal ?? new AbortController().signal, this.#closed.signal)
     try {
       const response = await this.#connector.status(endpoint, timeoutMs, signal, surveyMs)
-      this.#hasSurvey ||= surveyMs !== undefined
+      this.#hasSurvey ||= surveyMs !== undefined && knowsLeader(response)
       return { endpoint, response }
     } catch (error) {
       if (!isFailure(error)) throw error
@@ -94,13 +96,20 @@ export class StatusProbes {
   }
 }
 
-/** Resolves to the first status or, once all attempts have failed, to the failure of the first. */
-function firstResponse(attempts: readonly Promise<Probe>[]): Promise<Probe> {
+/** Resolves to the first status that names a leader. Failing that, to any status, or else the first failure. */
+function bestResponse(attempts: readonly Promise<Probe>[]): Promise<Probe> {
   return new Promise((resolve, reject) => {
     for (const attempt of attempts)
-      attempt.then((probe) => isFailure(probe.response) || resolve(probe), reject)
-    Promise.all(attempts).then(([first]) => resolve(first!), reject)
+      attempt.then((probe) => knowsLeader(probe.response) && resolve(probe), reject)
+    Promise.all(attempts).then(
+      (probes) => resolve(probes.find(({ response }) => !isFailure(response)) ?? probes[0]!),
+      reject,
+    )
   })
+}
+
+function knowsLeader(response: Probe['response']): boolean {
+  return !isFailure(response) && response.leader !== ''
 }
 
 export function isFailure(response: unknown): response is ProbeFailure {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { UnavailableError } from '../../src/errors.ts'
 import { status } from '../../src/rpc/status.ts'
 import { watchResponse } from '../../src/wire/watch.ts'
 import { FakeCluster, FakeNode, Outcome } from './support.ts'
@@ -84,6 +85,29 @@ describe('a client behind one address', () => {
     const members = new Outcome(client.members())
     await clock.advance(600)
     assert.deepEqual(members.value, [])
+  })
+
+  for (const outcomeUnknown of [false, true])
+    it(`${outcomeUnknown ? 'never repeats a change that may have run' : 'repeats a refused change'}`, async (t) => {
+      const { client, clock, cluster } = await behindBalancer()
+      const { mock } = t.mock.method(cluster, 'transferLeadership', async () => ({ leader: 'n3', term: 2 }))
+      mock.mockImplementationOnce(() => Promise.reject(new UnavailableError('no leader', { outcomeUnknown })))
+      const transfer = new Outcome(client.transferLeader('n3'))
+      await clock.advance(1000)
+      assert.deepEqual(
+        [transfer.value?.leader, mock.callCount()],
+        outcomeUnknown ? [undefined, 1] : ['n3', 2],
+      )
+    })
+
+  it('does not take the status of a cut-off node for that of the cluster', async (t) => {
+    const { client, clock, cluster, n1 } = await behindBalancer()
+    cluster.statuses.set(FRONT, { id: 'n1', role: 'leader', leader: 'n1', clusterId: n1.clusterId })
+    const cutOff = { ...(await cluster.status(FRONT)), id: 'n2', role: 'follower', leader: '' }
+    t.mock.method(cluster, 'status', async () => cutOff, { times: 1 })
+    const report = new Outcome(client.status())
+    await clock.advance(100)
+    assert.equal(report.value?.leader, 'n1')
   })
 
   it('resumes a watch as soon as the address is back', async () => {
