@@ -20,7 +20,7 @@ const CUT_OFF = /^(no leader|unreachable)/
 
 export interface Impairment {
   /** What `balsa status` must say about the node. Absent if no node stays impaired. */
-  readonly cause?: RegExp
+  readonly cause?: RegExp | 'none'
   /** The same through a balancer, if it differs. */
   readonly balancedCause?: RegExp
   readonly needsBalancers?: boolean
@@ -55,7 +55,8 @@ const TABLE = {
     begin: ({ cluster, victim }) => cluster.network.setLinksOf(victim, { isCut: true }),
   },
   'cut-from-clients': {
-    cause: /^unreachable/,
+    // Its peers report that it is healthy.
+    cause: 'none',
     begin: ({ entrances, victim }) => entrances.cutOff(victim),
   },
   'cannot-send': {

@@ -71,9 +71,7 @@ export function isBalanced({ columns }: Row): boolean {
 
 export function appliesTo(system: System, impairment: ImpairmentName, { client, via }: Column): boolean {
   if (system === 'etcd') return client === 'etcd-go' && via === 'direct'
-  // Through a balancer, `status` has the view of the cluster, in which a node without clients is healthy.
-  const isHidden = via !== 'direct' && impairment === 'cut-from-clients'
-  if (client === 'status' && (isHidden || IMPAIRMENTS[impairment].cause === undefined)) return false
+  if (client === 'status' && IMPAIRMENTS[impairment].cause === undefined) return false
   return CLIENTS_VIA[via].includes(client)
 }
 

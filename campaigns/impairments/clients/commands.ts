@@ -76,10 +76,14 @@ export async function startCommands(scene: Scene, via: Via, probes: Probes): Pro
 }
 
 /** `balsa status` must come to name the node and the cause, and in the end must find the others serving. */
-export function startStatus(scene: Scene, via: Via, probes: Probes, cause: RegExp): void {
+export function startStatus(scene: Scene, via: Via, probes: Probes, cause: RegExp | 'none'): void {
   const check = async (): Promise<ClusterStatus> => {
     const status = JSON.parse(await balsa(scene, via, ['status', '--json'])) as ClusterStatus
     const problems = problemsOf(status)
+    if (cause === 'none') {
+      assert.equal(status.nodes.find(({ id }) => id === scene.victim.id)?.health, 'serving')
+      return status
+    }
     assert.ok(
       problems.some(
         ({ node, kind, message }) => node === scene.victim.id && cause.test(`${kind}: ${message}`),
