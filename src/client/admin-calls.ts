@@ -1,6 +1,7 @@
 import { type BalsaError, PermissionDeniedError, UnauthenticatedError } from '../errors.ts'
 import { type CallOptions, checkOptions, checkTimeout, signalOf } from './arguments.ts'
-import { callCluster, callRuntime, isNodeUnavailable, MAX_BALANCED_ATTEMPTS } from './cluster-call.ts'
+import { callCluster, callRuntime, isNodeUnavailable } from './cluster-call.ts'
+import { MAX_BALANCED_ATTEMPTS } from './dispatch/addresses.ts'
 import { promiseOf } from './promise.ts'
 import {
   type AccessControl,

@@ -8,6 +8,7 @@ import {
 } from '../errors.ts'
 import type { ServerHello } from '../wire/frames.ts'
 import { mayBeSame } from '../wire/kinship.ts'
+import { MAX_BALANCED_ATTEMPTS } from './dispatch/addresses.ts'
 import { requestHello } from './dispatch/node-stream.ts'
 import { UnknownMethodError } from './refusals.ts'
 import type { Connector } from './runtime.ts'
@@ -30,7 +31,6 @@ const RETRY_MS = 100
 
 /** So few endpoints may be load balancers, where the next connection reaches another node. */
 export const MAX_BALANCERS = 2
-export const MAX_BALANCED_ATTEMPTS = 8
 
 export type Hello = Pick<ServerHello, 'clusterId' | 'identity' | 'isStale' | 'leader' | 'nodeId'>
 
@@ -73,7 +73,7 @@ export interface ClusterCall<Response> {
  * Endpoints are first probed for their hello, so a silent one costs little time and never gets the request. A node
  * that is not current is the last resort. Reads are raced. A write is at one node at a time, which has the rest of the
  * timeout, and goes to another only if it was certainly not executed. If there are only one or two endpoints, silent
- * probes and reads are repeated on new connections, as are reads that a node cannot serve.
+ * probes and reads are repeated on new connections, as are requests that a node cannot serve.
  */
 export function callCluster<Response>(runtime: CallRuntime, call: ClusterCall<Response>): Promise<Response> {
   return new EndpointSearch(runtime, call).run()
@@ -279,16 +279,19 @@ class EndpointSearch<Response> {
   #failed(candidate: Candidate, error: unknown): void {
     const { isWrite, retries } = this.#call
     const wasCurrent = candidate.rank <= Rank.Current
+    const wasQuick = this.#runtime.clock.now() - candidate.since < RACE_AFTER_MS
     this.#enter(candidate, 'failed')
     if (!(error instanceof BalsaError) || error.outcomeUnknown || error instanceof UnauthenticatedError) {
       this.#outcome ??= { error }
       return
     }
     candidate.error = error
+    // A single endpoint is not probed. A node without a leader refuses a write quickly.
+    const mayBeBadLuck = isNodeUnavailable(error) && (!isWrite || (wasQuick && this.#endpoints.length === 1))
     if (retries?.(error, wasCurrent)) this.#enter(candidate, 'resting')
+    else if (mayBeBadLuck && this.#mayRedial) this.#add(candidate.endpoint)
     // The leader has refused, and would do so again through any other node.
     else if (isWrite && wasCurrent && !concernsOneNode(error)) this.#outcome ??= { error }
-    else if (!isWrite && this.#mayRedial && isNodeUnavailable(error)) this.#add(candidate.endpoint)
   }
 
   /** The most informative error comes from the best node that has responded. */

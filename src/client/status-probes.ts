@@ -7,7 +7,7 @@ import {
 } from '../errors.ts'
 import type { StatusResponse } from '../wire/cluster.ts'
 import { anyOf } from './abort-signals.ts'
-import { MAX_BALANCED_ATTEMPTS } from './cluster-call.ts'
+import { MAX_BALANCED_ATTEMPTS } from './dispatch/addresses.ts'
 import type { Connector } from './runtime.ts'
 
 export interface Probe {

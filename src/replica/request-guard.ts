@@ -16,7 +16,7 @@ import type { KeptResponses } from './health/kept-responses.ts'
 
 export interface RequestGuardDeps {
   readonly state: CurrentState
-  readonly levels: Pick<FeatureLevels, 'allows' | 'holdersBelow'>
+  readonly levels: Pick<FeatureLevels, 'allows' | 'holdersBelow' | 'own'>
   readonly peers: Pick<Peers, 'has' | 'view'>
   readonly servingGuard: Pick<ServingGuard, 'refusal'>
   readonly responses: Pick<KeptResponses, 'isFull'>

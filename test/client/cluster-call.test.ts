@@ -108,6 +108,13 @@ describe('callCluster', () => {
       assert.equal(outcome.value, first)
     })
 
+  it('repeats a write that a leaderless node behind a load balancer has refused', async () => {
+    const { clock, nodes, outcome, sent } = start(['leaderless'], {})
+    nodes.leaderless = NODES.follower
+    await clock.advance(10)
+    assert.deepEqual([outcome.value, sent.length], ['leaderless', 2])
+  })
+
   it('repeats neither a write nor an accepted read at its only endpoint', async () => {
     for (const isWrite of [true, false]) {
       let requests = 0

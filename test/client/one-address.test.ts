@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import { UnavailableError } from '../../src/errors.ts'
 import { status } from '../../src/rpc/status.ts'
 import { watchResponse } from '../../src/wire/watch.ts'
@@ -51,6 +52,22 @@ describe('a client behind one address', () => {
     await putsWithin(50)
   })
 
+  it('outlasts a paused leader within the default timeout, whichever nodes the balancer picks', async () => {
+    for (let seed = 1; seed <= 200; seed++) {
+      const { client, clock, cluster, members, n1, n2, n3, route } = await behindBalancer()
+      const rng = Rng.of(seed, 'balancer')
+      route(...Array.from({ length: 200 }, () => rng.pick(members)))
+      n1.silent = n2.forwardsSilence = n3.forwardsSilence = true
+      n2.breakStreams()
+      const put = new Outcome(client.put('k', 'v'))
+      await clock.advance(2000)
+      cluster.elect(n3, 2)
+      n2.forwardsSilence = n3.forwardsSilence = false
+      await clock.advance(3000)
+      assert.ok(put.value, `seed ${seed}: ${put.error}`)
+    }
+  })
+
   it('reports the failure of its own endpoint, not that of an advertised address', async () => {
     const { client, clock, firewall, n2 } = await behindBalancer()
     firewall.kill()
@@ -67,13 +84,13 @@ describe('a client behind one address', () => {
     await putsWithin(1000)
   })
 
-  it('opens few connections while every node is silent', async () => {
+  it('opens less than a connection per second while every node is silent', async () => {
     const { client, clock, n2 } = await behindBalancer()
     Object.assign(n2, { silent: true, connects: 0 })
     const get = new Outcome(client.get('k', { timeoutMs: 30_000 }))
     await clock.advance(31_000)
     assert.ok(get.error)
-    assert.ok(n2.connects <= 20, `${n2.connects} connections`)
+    assert.ok(n2.connects < 30, `${n2.connects} connections`)
   })
 
   it('lists the members although the first request reaches a paused node', async () => {

@@ -8,7 +8,7 @@ import type { World } from '../world.ts'
 export const BALANCER = 'balancer'
 
 /** With unlimited bad luck, no bound on a wait could hold. */
-const MAX_UNLUCKY_CONNECTIONS = 2
+const MAX_UNLUCKY_CONNECTIONS = 4
 
 const noop = (): void => {}
 const DROPPED: MessageStream = {

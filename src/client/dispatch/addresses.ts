@@ -4,6 +4,9 @@ const TYPICAL_MEMBERS = 3
 /** How long an attempt has to respond before the next one starts in parallel, in milliseconds. */
 export const HEAD_START_MS = 300
 
+/** If one of three nodes is impaired, a random choice picks it this many times in a row once in 6,561 cases. */
+export const MAX_BALANCED_ATTEMPTS = 8
+
 /**
  * The nodes' addresses: those that the client was configured with, and those discovered from the nodes since. A
  * cluster may replace all its nodes while an application is running.
@@ -69,13 +72,16 @@ export class Addresses {
   }
 
   /**
-   * The earliest time for another attempt at an address. The delay grows with each pending one, because all nodes may
-   * just be busy.
+   * The earliest time for another attempt at an address. Once bad luck no longer explains the pending ones, all nodes are
+   * probably busy, and the delay grows.
    *
    * @param pending the start times of the attempts there that have had no response
    */
   nextAttemptAt(address: string, pending: readonly number[]): number {
     if (pending.length === 0) return -Infinity
-    return this.mayBeBalancer(address) ? Math.max(...pending) + pending.length * HEAD_START_MS : Infinity
+    if (!this.mayBeBalancer(address)) return Infinity
+    // The timer of a head start may fire a little early.
+    const headStarts = pending.length < MAX_BALANCED_ATTEMPTS ? 0.9 : pending.length
+    return Math.max(...pending) + headStarts * HEAD_START_MS
   }
 }
