@@ -162,7 +162,7 @@ export const PATHS = {
     'campaigns/impairments/',
     'docs/deploy.md',
     'src/client/dispatch/',
-    'src/client/watch.ts',
+    'src/client/feed-stream.ts',
     'src/client/cluster-call.ts',
   ],
   'compare-etcd': ['campaigns/compare-etcd/', ...ETCD_API, 'src/kv/', 'src/watch/'],

@@ -99,6 +99,8 @@ const Rank = Object.freeze({ Preferred: 0, Current: 1, NotCurrent: 2, NoHello: 3
 
 interface Candidate {
   readonly endpoint: string
+  /** True if an earlier candidate has the same endpoint. */
+  readonly isRepeat: boolean
   stage: Stage
   /** When the stage began. */
   since: number
@@ -161,7 +163,10 @@ class EndpointSearch<Response> {
       throw new AbortedError('the call was aborted', { cause: signal.reason, outcomeUnknown })
     }
     const isOver = now >= this.#deadline || this.#candidates.every(({ stage }) => stage === 'failed')
-    if (isSending && (isWrite || isOver)) return Infinity
+    if (isSending && isWrite) return Infinity
+    // A read may have a timeout of its own, which repeating it must not extend.
+    if (isOver && this.#in('sending').some(({ isAccepted, isRepeat }) => isAccepted || !isRepeat))
+      return Infinity
     if (isOver) throw this.#bestError()
     const raceAt = this.#lastEntered('sending') + this.#share(raceAfterMs)
     const nextAt = now < raceAt ? raceAt : this.#tryNext(now)
@@ -185,7 +190,8 @@ class EndpointSearch<Response> {
 
   #add(endpoint: string): Candidate {
     const since = this.#runtime.clock.now()
-    const candidate: Candidate = { endpoint, stage: 'new', since, rank: Rank.Preferred }
+    const isRepeat = this.#candidates.length >= this.#endpoints.length
+    const candidate: Candidate = { endpoint, isRepeat, stage: 'new', since, rank: Rank.Preferred }
     this.#candidates.push(candidate)
     return candidate
   }
