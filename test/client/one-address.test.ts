@@ -68,6 +68,22 @@ describe('a client behind one address', () => {
     }
   })
 
+  it('finds a new leader soon, although the balancer also picks a node that is cut off', async () => {
+    for (let seed = 1; seed <= 200; seed++) {
+      const { client, clock, cluster, members, n1, n2, n3, route } = await behindBalancer()
+      const rng = Rng.of(seed, 'balancer')
+      route(...Array.from({ length: 200 }, () => rng.pick(members)))
+      cluster.elect(undefined, 1)
+      n2.breakStreams()
+      const put = new Outcome(client.put('k', 'v'))
+      await clock.advance(3000)
+      cluster.elect(n3, 2)
+      n1.leader = undefined
+      await clock.advance(800)
+      assert.ok(put.value, `seed ${seed}`)
+    }
+  })
+
   it('reports the failure of its own endpoint, not that of an advertised address', async () => {
     const { client, clock, firewall, n2 } = await behindBalancer()
     firewall.kill()

@@ -71,6 +71,11 @@ export class Addresses {
     return !belongsToOneNode && this.configured.length < (this.#advertised.length || TYPICAL_MEMBERS)
   }
 
+  /** How often a round tries an address. A load balancer stands for all members. */
+  attemptsPerRound(address: string): number {
+    return this.#knownBalancers.has(address) ? this.#advertised.length || TYPICAL_MEMBERS : 1
+  }
+
   /**
    * The earliest time for another attempt at an address. Once bad luck no longer explains the pending ones, all nodes are
    * probably busy, and the delay grows.
