@@ -32,7 +32,10 @@ const RETRY_MS = 100
 /** So few endpoints may be load balancers, where the next connection reaches another node. */
 export const MAX_BALANCERS = 2
 
-export type Hello = Pick<ServerHello, 'clusterId' | 'identity' | 'isStale' | 'leader' | 'nodeId'>
+export type Hello = Pick<
+  ServerHello,
+  'clusterId' | 'hasNoRateLimits' | 'identity' | 'isStale' | 'leader' | 'nodeId'
+>
 
 export interface CallRuntime {
   readonly clock: Clock

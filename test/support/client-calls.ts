@@ -2,7 +2,13 @@ import type { BalsaClient, CallOptions } from '../../src/index.ts'
 
 type Method = Exclude<
   keyof BalsaClient,
-  keyof NodeJS.EventEmitter | symbol | 'connected' | 'failFastSignal' | 'namespace' | 'close'
+  | keyof NodeJS.EventEmitter
+  | symbol
+  | 'connected'
+  | 'failFastSignal'
+  | 'hasNoRateLimits'
+  | 'namespace'
+  | 'close'
 >
 
 type Call = (client: BalsaClient, options: CallOptions) => Promise<unknown>

@@ -307,6 +307,7 @@ describe('frames between clients and nodes', () => {
       identity: fc.option(bytes, { nil: undefined }),
       ancestorIdentities: fc.array(bytes, { maxLength: 5 }),
       isStale: fc.constantFrom(true, undefined),
+      hasNoRateLimits: fc.constantFrom(true, undefined),
     }),
     encode: encodeServerHello,
     decode: (frame) => present(decodeServerFrame(frame).hello),

@@ -71,6 +71,20 @@ describe('a command that copies or rewrites an expiring key', () => {
     })
   }
 
+  it('spends no request of a rate limit on the warning', async (t) => {
+    await run('rate-limit set * --requests 1000')
+    t.after(() => run('rate-limit rm *'))
+    const calls: string[] = []
+    const connect: FakeOptions['connect'] = async (options) =>
+      new BalsaClient({ ...options, hooks: { onEnd: ({ name }) => void calls.push(name) } })
+    await run('import -', { stdin, connect })
+    // A slow command also checks the status, which is never limited.
+    assert.deepEqual(
+      calls.filter((name) => name !== 'status'),
+      ['putMany'],
+    )
+  })
+
   for (const line of ['export a/ -', 'archive get a/'])
     it(`warns, or records the time left: ${line}`, async () => {
       const plain = await run(line)

@@ -60,7 +60,10 @@ export class ExchangeStream implements IncomingListener {
     const { id: nodeId, replica } = this.#host
     const [leader, members] = [replica.leaderHint(), replica.memberChanges.clientAddresses()]
     const { cluster, isStale } = replica
-    this.#responder.send(encodeServerHello({ protocol, ...cluster, nodeId, leader, members, isStale }))
+    const hasNoRateLimits = !this.#host.admission.limiter.isActive
+    this.#responder.send(
+      encodeServerHello({ protocol, ...cluster, nodeId, leader, members, isStale, hasNoRateLimits }),
+    )
   }
 
   arriving(): void {

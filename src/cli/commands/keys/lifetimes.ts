@@ -53,9 +53,16 @@ export function ignoreEndedLease(error: unknown): undefined {
   throw error
 }
 
-/** The keys that have a lease now. This is for warnings, so it finds none if the lookup is refused. */
+const mayLookUp = new WeakMap<Call, boolean>()
+
+/**
+ * The keys that have a lease now. This is only for warnings, so it finds none if the lookup is refused, or could use up
+ * a rate limit.
+ */
 export async function expiringAmong(keys: readonly Uint8Array[], call: Call): Promise<Uint8Array[]> {
   try {
+    if (!mayLookUp.has(call)) mayLookUp.set(call, await call.client.hasNoRateLimits(call.options.signal))
+    if (!mayLookUp.get(call)) return []
     const leases = await leaseIdsOf(keys, call)
     return keys.filter((_, i) => leases[i] !== undefined)
   } catch (error) {
