@@ -1,6 +1,7 @@
 import type { Logger } from 'pino'
 import type { KnownMembers } from '../wire/hello.ts'
 import { callCluster, type CallRuntime, type Hello } from '../client/cluster-call.ts'
+import { MAX_BALANCED_ATTEMPTS } from '../client/dispatch/addresses.ts'
 import type { Member } from '../client/members.ts'
 import type { Connector } from '../client/runtime.ts'
 import { sleep } from '../clock.ts'
@@ -284,15 +285,26 @@ export class Joiner {
 
   /** Describes why a cluster may exist although it has no leader. Undefined if every node is empty or silent. */
   async #findTraces(): Promise<string | undefined> {
-    const timeoutMs = Math.max(2000, LOOKUP_TIMEOUTS * this.#config.electionMs)
     const configured = this.#endpoints.filter((endpoint) => !this.#learned.has(endpoint))
-    const traces = configured.map((endpoint) =>
-      this.#deps.connector.status(endpoint, timeoutMs).then(
-        ({ id, term }) => (term > 0 ? `${id} has data` : undefined),
-        (error: Error) => (error instanceof UnavailableError ? undefined : error.message),
-      ),
-    )
+    // Behind a load balancer, one empty node says nothing about the others.
+    const attempts = configured.length < this.#config.peers.size - 1 ? MAX_BALANCED_ATTEMPTS : 1
+    const traces = configured.map((endpoint) => this.#findTraceAt(endpoint, attempts))
     return (await Promise.all(traces)).find((trace) => trace !== undefined)
+  }
+
+  async #findTraceAt(endpoint: string, attempts: number): Promise<string | undefined> {
+    const { clock, connector } = this.#deps
+    const timeoutMs = Math.max(2000, LOOKUP_TIMEOUTS * this.#config.electionMs)
+    const deadline = clock.now() + 2 * timeoutMs
+    for (let left = attempts; left > 0 && clock.now() < deadline; left--) {
+      try {
+        const { id, term } = await connector.status(endpoint, timeoutMs)
+        if (term > 0) return `${id} has data`
+      } catch (error) {
+        if (!(error instanceof UnavailableError)) return (error as Error).message
+      }
+    }
+    return undefined
   }
 
   async #request(changes: readonly MemberChangeRequest[]): Promise<MembersResponse> {

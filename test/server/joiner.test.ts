@@ -11,6 +11,7 @@ import {
 import { Lineage } from '../../src/kv/history/lineage.ts'
 import { Joiner, type JoinerDeps, type JoiningNode } from '../../src/server/joiner.ts'
 import { clusterToJoin, newIdentity } from '../../src/storage/identity.ts'
+import type { StatusResponse } from '../../src/wire/cluster.ts'
 import type { MembersResponse } from '../../src/wire/members.ts'
 import { ManualClock, Outcome } from '../support/manual-clock.ts'
 
@@ -189,6 +190,26 @@ describe('Joiner', () => {
     await fixture.clock.advance(1000)
     assert.equal(fixture.logged.at(-1), 'this node is now a voter')
   })
+
+  for (const term of [0, 4])
+    it(`founds ${term ? 'no cluster if a node' : 'a cluster if no node'} behind a load balancer has data`, async () => {
+      const peers = IDS.map((id) => `${id}=${id}:8001`).join(',')
+      const { config } = resolveConfig({ flags: { id: 'n1', peers, join: 'front:7001' } })
+      const refuse = (): Promise<never> => Promise.reject(new UnavailableError('no leader'))
+      let requests = 0
+      const status = async () =>
+        (requests++ % 2 === 0 ? { id: 'n2', term: 0 } : { id: 'n3', term }) as StatusResponse
+      const [clock, logger] = [new ManualClock(), { info() {}, warn() {} }]
+      const joiner = new Joiner(config, {
+        connector: { askMembers: refuse, status },
+        identify: refuse,
+        clock,
+        logger,
+      })
+      const founds = new Outcome(joiner.findCluster().then((cluster) => cluster === undefined))
+      await clock.advance(10_000)
+      assert.deepEqual([founds.value, founds.error], [term ? undefined : true, undefined])
+    })
 
   it('keeps trying under a rate limit, also without self-repair', async () => {
     const { config } = resolveConfig({ flags: { id: 'n4', join: 'n2:7001' } })
