@@ -39,6 +39,7 @@ export function renewingRuntime(
         call(endpoint, request, remainingMs, signal),
       )
   const connector: Connector = {
+    demote: (endpoint) => inner.demote?.(endpoint),
     connect: (endpoint, listener) =>
       new RenewingStream((each) => inner.connect(endpoint, each), listener, renewal, true),
     // A node ends a watch's stream when its token expires, and the watch resumes.

@@ -29,6 +29,7 @@ export function dialUntilResponding(
 ): () => void {
   const hosts = options.hosts ?? new Hosts()
   const pending = new Set<DialedConnection>()
+  let dials = 0
   let timer: Timer | undefined
   const cancel = (): void => {
     timer?.cancel()
@@ -45,12 +46,15 @@ export function dialUntilResponding(
     })
     connection.onSettled = () => {
       if (!pending.delete(connection)) return
+      // The others may only be slow, and the reason why this one exceeded a connection limit.
+      if (connection.isClosed && connection.failure.code === status.UNAVAILABLE && pending.size > 0) return
       cancel()
       if (!connection.isClosed) return listener.responded(connection)
       const { failure } = connection
       listener.failed(failure.code === status.UNAVAILABLE ? { ...failure, unprocessed: true } : failure)
     }
-    if (pending.add(connection).size < MAX_CONNECTIONS) timer = clock.after(REDIAL_MS, dial)
+    pending.add(connection)
+    if (++dials < MAX_CONNECTIONS) timer = clock.after(REDIAL_MS, dial)
   }
   dial()
   return cancel

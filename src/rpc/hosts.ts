@@ -57,6 +57,8 @@ export class Hosts {
   /** Results by name and address: negative for success, positive for failure. A larger magnitude is more recent. */
   readonly #records = new Map<string, Map<string, number>>()
   #resultCount = 0
+  /** By name, the address to demote once a lookup shows that there is an alternative. */
+  readonly #unavailable = new Map<string, string>()
   /** The attempts and connections to names, until they are closed. */
   readonly #races = new Map<ConnectionRace, { readonly target: string; readonly checksIdentity: boolean }>()
 
@@ -92,6 +94,15 @@ export class Hosts {
         race.close()
       },
     }
+  }
+
+  /**
+   * Records that a server responds but cannot serve, so that the name's other addresses are tried first.
+   *
+   * @param address default: the one that responded last
+   */
+  demote(name: string, address = this.#knownGood(name)[0]): void {
+    if (address !== undefined && isIP(name) === 0) this.#unavailable.set(name, address)
   }
 
   /** An attempt at an address that drops packets would otherwise hang for minutes. */
@@ -134,6 +145,11 @@ export class Hosts {
   }
 
   #sorted(name: string, addresses: readonly string[]): string[] {
+    const unavailable = this.#unavailable.get(name)
+    this.#unavailable.delete(name)
+    // An address of the other family usually belongs to the same server.
+    if (unavailable && addresses.some((each) => each !== unavailable && isIPv6(each) === isIPv6(unavailable)))
+      this.#record(name, unavailable, false)
     const history = this.#records.get(name)
     const resultOf = (address: string): number => history?.get(address) ?? 0
     const known = addresses.filter((address) => history?.has(address))

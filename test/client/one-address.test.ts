@@ -93,6 +93,32 @@ describe('a client behind one address', () => {
     assert.match(String(get.error), /front:1/)
   })
 
+  it('fails fast while its tunnel is closed, without waiting for dropped addresses', async () => {
+    const { client, clock, firewall, n2 } = await behindBalancer()
+    n2.accept = (listener) => {
+      clock.after(1, () => listener.closed({ ...BROKEN, diagnosis: 'CONNECTION_REFUSED' }))
+      return firewall.accept(listener)
+    }
+    n2.breakStreams()
+    for (let call = 0; call < 20; call++) {
+      const get = new Outcome(client.get('k', { signal: client.failFastSignal }))
+      await clock.advance(1500)
+      assert.ok(get.error, `call ${call}`)
+    }
+  })
+
+  it('reports that its proxy keeps refusing it, without waiting for dropped addresses', async () => {
+    const { client, clock, firewall, n2 } = await behindBalancer()
+    n2.accept = (listener) => {
+      clock.after(1, () => listener.closed({ code: status.PERMISSION_DENIED, details: 'forbidden' }))
+      return firewall.accept(listener)
+    }
+    n2.breakStreams()
+    const get = new Outcome(client.get('k', { timeoutMs: 60_000 }))
+    await clock.advance(11_000)
+    assert.match(String(get.error), /forbidden/)
+  })
+
   it('uses an advertised address that starts to work', async () => {
     const { cluster, n1, n2, putsWithin } = await behindBalancer()
     cluster.nodes.set(n1.endpoint, n1)

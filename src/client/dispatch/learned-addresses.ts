@@ -21,6 +21,7 @@ export function guardLearnedAddresses(
   const { connector: inner, anonymous = inner, clock } = runtime
   const deps = { anonymous, clock, cluster }
   const connector: Connector = {
+    demote: (endpoint) => inner.demote?.(endpoint),
     // Without a login, the stream's own hello is early enough, because requests wait for it.
     connect: (endpoint, listener) =>
       hasLogin && cluster.isLearned(endpoint)
