@@ -237,7 +237,7 @@ class EndpointSearch<Response> {
 
   #probe(candidate: Candidate, now: number): void {
     const hasNoChoice = this.#endpoints.length === 1 && this.#call.verify === undefined
-    if (hasNoChoice) return this.#send(candidate, now)
+    if (hasNoChoice && !this.#mayWasteRequest(candidate)) return this.#send(candidate, now)
     this.#enter(candidate, 'probing')
     candidate.pending = new AbortController()
     this.#runtime
@@ -257,7 +257,16 @@ class EndpointSearch<Response> {
       candidate.hello = hello
       candidate.rank = prefers(hello) ? Rank.Preferred : isCurrent(hello) ? Rank.Current : Rank.NotCurrent
     }
-    this.#enter(candidate, 'ready')
+    this.#enter(candidate, this.#mayWasteRequest(candidate) ? 'failed' : 'ready')
+  }
+
+  /** True if the same node may be working on this read already, and would count a copy against a rate limit. */
+  #mayWasteRequest({ endpoint }: Candidate): boolean {
+    const siblings = this.#candidates.filter((each) => each.endpoint === endpoint)
+    const ids = new Set(siblings.flatMap(({ hello }) => hello?.nodeId ?? []))
+    // Nothing can be learned from a proxy that refuses probes.
+    const isExempt = siblings.some(({ hello, rank }) => hello?.hasNoRateLimits || rank === Rank.NoHello)
+    return ids.size < 2 && !isExempt && siblings.some(({ stage }) => stage === 'sending')
   }
 
   /** The search for a leader must not take a write to another cluster. */

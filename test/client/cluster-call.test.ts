@@ -18,6 +18,7 @@ interface FakeNode {
 const hello: Hello = {
   clusterId: Uint8Array.of(1),
   nodeId: 'n1',
+  hasNoRateLimits: true,
   leader: { id: 'n1', clientAddress: '', term: 1 },
 }
 const NODES = {
@@ -32,6 +33,7 @@ const NODES = {
   foreign: { hello: { ...hello, clusterId: Uint8Array.of(2) } },
   far: { hello, helloMs: 4000 },
   slow: { hello, responseMs: 4500 },
+  limited: { hello: { ...hello, hasNoRateLimits: false }, responseMs: 4500 },
   old: { hello, error: new UnknownMethodError('old') },
   remote: { hello, error: new PermissionDeniedError('denied') },
   strict: { hello, error: new UnauthenticatedError('wrong password') },
@@ -82,6 +84,7 @@ const ROWS: readonly [
   ['both', ['silent', 'slow', 'stale'], ['slow'], 'slow', 4800],
   ['both', ['silent', 'paused', 'leaderless'], ['leaderless'], 'no leader', 5000],
   ['read', ['slow', 'follower'], ['slow', 'follower'], 'follower', 600],
+  ['read', ['limited'], ['limited'], 'limited', 4600],
   ['read', ['refusing', 'follower'], ['refusing', 'follower'], 'follower', 10],
   ['write', ['slow', 'leader'], ['slow'], 'slow', 4600],
   ['write', ['dying', 'leader'], ['dying'], 'lost', 10],

@@ -136,7 +136,8 @@ describe('a client behind one address', () => {
   })
 
   it('lists the members although the first request reaches a paused node', async () => {
-    const { client, clock, cluster } = await behindBalancer()
+    const { client, clock, cluster, n2, n3, route } = await behindBalancer()
+    route(n2, n3)
     let requests = 0
     Object.assign(cluster, {
       askMembers: async () => (requests++ === 0 ? new Promise(() => {}) : { members: [] }),
