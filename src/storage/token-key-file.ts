@@ -28,13 +28,14 @@ export class TokenKeyFile {
     return seed.length === KEY_BYTES ? seed : undefined
   }
 
-  /** Calls must not overlap. Rejects with DiskError or DiskFullError. */
+  /** Rejects with DiskError or DiskFullError. */
   write(seed: Uint8Array): Promise<void> {
     const content = encodeChecked({
       incarnation: this.#incarnation,
       key: Buffer.from(seed).toString('base64'),
     })
-    return (this.#pendingWrite = this.#disk.replaceFile(TOKEN_KEY_FILE, content, PRIVATE_FILE_MODE))
+    const replace = (): Promise<void> => this.#disk.replaceFile(TOKEN_KEY_FILE, content, PRIVATE_FILE_MODE)
+    return (this.#pendingWrite = this.#pendingWrite.then(replace, replace))
   }
 
   async close(): Promise<void> {

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { type Clock, sleep, timeOfDay } from '../../clock.ts'
+import { type Clock, sleep, timeOfDay, waitAtMost } from '../../clock.ts'
 import { ROOT } from '../../kv/access/access-control.ts'
 import { isExpiryDue } from '../../kv/access/tokens.ts'
 import { Level } from '../../kv/feature-level.ts'
@@ -27,6 +27,9 @@ import type { PeerChannels } from '../peer-channels.ts'
 /** A login waits this long for the node's key to be registered, which may take an election. */
 const WAIT_MS = 5000
 const POLL_MS = 10
+
+/** The file only spares the next start a new key, so logins do not wait for a disk that hangs. */
+const FILE_WAIT_MS = 2000
 
 const REQUEST_TIMEOUT_MS = 2000
 const RETRY_MS = 250
@@ -125,8 +128,8 @@ export class TokenSigner {
 
   async #register(): Promise<void> {
     const { clock, file, members, replica } = this.#deps
-    const seed = await file.read()
-    this.#key ??= seed && signingKeyOf(seed)
+    const loaded = file.read().then((seed) => void (this.#key ??= seed && signingKeyOf(seed)))
+    await waitAtMost(clock, FILE_WAIT_MS, loaded)
     while (!replica.isStopping && !this.#hasActiveKey()) {
       // The entries that are still to be replayed may register the key from the file.
       const { leader, notServing, toReplay } = replica.view()
@@ -142,11 +145,12 @@ export class TokenSigner {
   }
 
   async #createKey(): Promise<void> {
-    const { file, logger, replica } = this.#deps
+    const { clock, file, logger, replica } = this.#deps
     const seed = replica.randomBytes(KEY_BYTES)
-    await file.write(seed).catch((error: unknown) => {
+    const saved = file.write(seed).catch((error: unknown) => {
       logger.warn({ err: error }, 'cannot save the key that signs tokens: the next start creates another one')
     })
+    await waitAtMost(clock, FILE_WAIT_MS, saved)
     this.#key = signingKeyOf(seed)
     this.#isNew = true
   }
