@@ -87,6 +87,18 @@ export const IMPAIRMENTS: readonly Mutant[] = [
     caughtBy: swarm('low-memory'),
   },
   {
+    name: 'impaired-leader-waits-for-trim',
+    mistake: 'Proposals wait for a hung write that the core knows nothing of, so the leader never steps down',
+    edits: [
+      {
+        file: 'src/replica/driver.ts',
+        find: ' && this.#writer.unnoticedMs < HEARTBEAT_TICKS * this.#settings.tickMs',
+        replace: '',
+      },
+    ],
+    caughtBy: tests('replica/lifecycle/staleness'),
+  },
+  {
     name: 'impaired-all-alike',
     mistake: 'Followers send their clients away although the leader is just as slow',
     edits: [
