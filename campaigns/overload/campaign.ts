@@ -4,6 +4,7 @@ import { fileURLToPath } from 'node:url'
 import type { Cluster } from '../../bench/clusters/cluster.ts'
 import { stopProcess, waitUntilIdle } from '../../bench/processes.ts'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
+import { STALE_MESSAGE } from '../../src/replica/lifecycle/staleness.ts'
 import { type ClusterOptions, LimitedCluster } from './cluster.ts'
 import { type DataSet, load } from './data.ts'
 import type { GoodClientOptions } from './good-client.ts'
@@ -130,7 +131,7 @@ export class Campaign implements AsyncDisposable {
     // After a crash there may be no leader to query.
     const hasLeaderChanged = this.#cluster.deaths().length === 0 && (await system.term()) !== term
     const staleNodes = system.nodes
-      .filter((node, i) => node.log().includes('this node is stale', logOffsets[i]))
+      .filter((node, i) => node.log().includes(STALE_MESSAGE, logOffsets[i]))
       .map(({ id }) => id)
     return { clients, heavy, hasLeaderChanged, holdsLog, staleNodes }
   }

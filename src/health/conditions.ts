@@ -72,8 +72,8 @@ const ROWS = {
   stalled: {
     shownIn: 'health',
     fails: 'replication',
-    text: ({ entries, store }) =>
-      `connected, but a write to its ${store} hangs: ${entries} log entries behind`,
+    text: ({ entries, isRead, store }) =>
+      `connected, but ${isRead ? 'a read of' : 'a write to'} its ${store} hangs: ${entries} log entries behind`,
     effect: 'The node is not ready, and sends its clients to other nodes.',
     remedy: "Check the stalled node's disk and kernel log. If the disk has failed, replace the node.",
   },

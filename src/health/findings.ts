@@ -28,7 +28,7 @@ interface Facts {
     cause: 'noData' | 'notMember' | 'statusRefused' | 'statusPending' | 'notRelayed'
   }
   behind: { entries: number }
-  stalled: { store: 'log' | 'state'; entries: number }
+  stalled: { store: 'log' | 'state'; entries: number; isRead?: true }
   'disk low': { freeBytes: number }
   'no writes': NoFacts
   'memory low': { node: string; limitBytes: number }

@@ -4,6 +4,12 @@
 const MAX_STALL_TIMEOUTS = 16
 
 /**
+ * The limit if another voter stored the entries promptly, but no majority did. The rest may be waiting for the leader's
+ * disk too, which must supply older entries and snapshots, and record their restarts.
+ */
+const MAX_OVERTAKEN_TIMEOUTS = 8
+
+/**
  * Decides whether a leader should step down because of its disk. Clients get no response until an entry is on the
  * leader's own disk, but heartbeats do not wait for the disk. Without this check, a leader with a slow or hung disk
  * would stay leader forever.
@@ -23,6 +29,8 @@ export class DiskComparison {
   #quorumTicks: number | undefined
   /** Ticks lost in consecutive slow writes. Reset by a normal write. */
   #lostTicks = 0
+  /** True if another voter was ahead within an election timeout of the start of the current write. */
+  #isOvertaken = false
 
   /** @param electionTicks the election timeout, in ticks */
   constructor(electionTicks: number) {
@@ -34,8 +42,9 @@ export class DiskComparison {
    *
    * @param busy true if a write to the leader's disk is in progress
    * @param committed true if the others have committed entries that are not on the leader's disk
+   * @param overtaken true if the connected peers are a majority, and one of them has stored more than the leader
    */
-  tick(busy: boolean, committed: boolean): boolean {
+  tick(busy: boolean, committed: boolean, overtaken: boolean): boolean {
     if (!busy) {
       this.#ticks = 0
       return false
@@ -43,7 +52,9 @@ export class DiskComparison {
     this.#ticks++
     if (committed) this.#quorumTicks ??= this.#ticks
     const limit = this.#electionTicks
-    return this.#lostTicks + this.#lateTicks >= 2 * limit || this.#ticks >= MAX_STALL_TIMEOUTS * limit
+    if (this.#ticks <= limit) this.#isOvertaken = overtaken
+    const maxTimeouts = this.#isOvertaken && overtaken ? MAX_OVERTAKEN_TIMEOUTS : MAX_STALL_TIMEOUTS
+    return this.#lostTicks + this.#lateTicks >= 2 * limit || this.#ticks >= maxTimeouts * limit
   }
 
   /** Called when a write completes. */

@@ -1,5 +1,5 @@
 import type { Message } from './messages.ts'
-import type { Role } from './types.ts'
+import type { NodeId, Role } from './types.ts'
 
 /**
  * The node's next role, or undefined to keep the current one. A `successor` is a candidate that the leader itself
@@ -13,7 +13,7 @@ export interface RoleBehavior {
   /** The number of ticks that may be delivered together, at least 1. All but the last only advance counters. */
   readonly quietTicks: number
   /** @param now the driver's clock, see `Input` */
-  tick(now: number | undefined): Transition
+  tick(now: number | undefined, connected?: readonly NodeId[]): Transition
   receive(message: Message): Transition
   /** Called when every write up to this id is on disk. */
   persisted(writeId: number): Transition

@@ -23,7 +23,7 @@ interface LeaderPriorityDeps extends LifecycleDeps {
   readonly leadership: Pick<LeadershipTransfer, 'transferTo'>
   readonly spaceGuard: Pick<SpaceGuard, 'hasMajority' | 'lowSpaceBytes'>
   readonly speed: Pick<SpeedMonitor, 'comparison' | 'faster'>
-  readonly staleness: Pick<Staleness, 'isStateHung'>
+  readonly staleness: Pick<Staleness, 'isStale' | 'isStateHung' | 'storeWithHungRead'>
   readonly logger: Pick<Logger, 'info' | 'warn'>
 }
 
@@ -33,7 +33,8 @@ interface LeaderPriorityDeps extends LifecycleDeps {
  * is the leader again soon after, the target has crashed or its disk is too slow.
  *
  * A node that is low on disk space never gets the leadership. If it has it, it hands over whatever the priorities,
- * provided that the others could accept writes without it. So does a leader whose state store hangs.
+ * provided that the others could accept writes without it. So does a leader whose disk hangs in
+ * anything but a write to the log, which the core notices.
  *
  * Among voters of equal priority, a leader hands over to one that has proven to be clearly faster.
  */
@@ -86,8 +87,14 @@ export class LeaderPriority {
   }
 
   #ownDefect(): string | undefined {
-    const { peers, spaceGuard, staleness } = this.#deps
+    const { peers, raft, spaceGuard, staleness } = this.#deps
     if (staleness.isStateHung) return "a write to this node's state hangs"
+    const store = staleness.storeWithHungRead
+    if (store !== undefined) return `a read of this node's ${store} hangs`
+    if (staleness.isStale) {
+      const { firstIndex, lastApplied } = raft.view()
+      if (lastApplied < firstIndex - 1) return 'this node is still installing a snapshot'
+    }
     const isLow = spaceGuard.lowSpaceBytes !== undefined && spaceGuard.hasMajority(peers.view())
     return isLow ? 'this node is low on disk space' : undefined
   }

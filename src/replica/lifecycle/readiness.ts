@@ -107,7 +107,7 @@ export class Readiness {
       applied: applied.index,
     })
     const { stall } = staleness
-    notes.isBehind = !isCaughtUp || stall !== undefined || staleness.isStateSlow
+    notes.isBehind = !isCaughtUp || stall !== undefined || staleness.isDiskSlow
     if (stall !== undefined || isCaughtUp) return stall
     return commit > applied.index
       ? { kind: 'behind', entries: commit - applied.index }

@@ -2,16 +2,27 @@ import type { Stopwatch } from '../../clock.ts'
 import type { Finding } from '../../health/findings.ts'
 import type { LogIndex } from '../../raft/types.ts'
 
+/** Logged when a node becomes stale. The overload campaign looks for it, to find false alarms. */
+export const STALE_MESSAGE = 'this node is stale, and sends its clients to other nodes'
+
 /** A node is stale once it has not been current for this many election timeouts, which an election does not take. */
 const STALE_TIMEOUTS = 3
 
 /** With a shorter election timeout, a busy disk or CPU would be taken for a hung one. In milliseconds. */
 const MIN_TIMEOUT_MS = 1000
 
+/** A read hangs after this many election timeouts. It may take many seeks, and no other node does the same work. */
+const HUNG_READ_TIMEOUTS = 6
+
+const STORES = ['log', 'state'] as const
+type Store = (typeof STORES)[number]
+
 export interface DiskActivity {
   readonly logWrites: Pick<Stopwatch, 'runningMs'>
   /** How long applying has waited for a write to the state store that makes no progress, in milliseconds. */
   readonly stateBlockedMs: () => number
+  /** See `Driver.readingMs`. */
+  readonly readingMs: (store: Store) => number
 }
 
 /** A node's progress, compared with the leader's. */
@@ -44,6 +55,7 @@ export class Staleness {
   #last: ProgressSample | undefined
   #notCurrentMs = 0
   #logStuckMs = 0
+  readonly #readingMs = { log: 0, state: 0 }
 
   constructor(electionMs: number, disk: DiskActivity) {
     this.#disk = disk
@@ -52,12 +64,17 @@ export class Staleness {
   }
 
   /** True well before the node is stale, so that nodes on one slow disk can tell that they are all affected. */
-  get isStateSlow(): boolean {
-    return this.#disk.stateBlockedMs() >= this.#timeoutMs
+  get isDiskSlow(): boolean {
+    const { log, state } = this.#readingMs
+    return this.#disk.stateBlockedMs() >= this.#timeoutMs || Math.max(log, state) >= this.#limitMs
   }
 
   get isStateHung(): boolean {
     return this.#disk.stateBlockedMs() >= this.#limitMs
+  }
+
+  get storeWithHungRead(): Store | undefined {
+    return STORES.find((store) => this.#readingMs[store] >= HUNG_READ_TIMEOUTS * this.#timeoutMs)
   }
 
   update(sample: ProgressSample): void {
@@ -69,6 +86,8 @@ export class Staleness {
     this.#notCurrentMs = isUnchanged ? this.#notCurrentMs + elapsedMs : 0
     const isLogStuck = last.commit > last.applicable && sample.applicable === last.applicable
     this.#logStuckMs = isLogStuck ? this.#logStuckMs + elapsedMs : 0
+    for (const store of STORES)
+      this.#readingMs[store] = Math.min(this.#readingMs[store] + elapsedMs, this.#disk.readingMs(store))
     this.stall = this.#findStall(sample)
     // Neither a new leader nor a slow one excuses a node that gets no entries, as while it waits for a snapshot.
     const isLeftBehind = !sample.isCaughtUp && this.#logStuckMs >= this.#limitMs
@@ -81,6 +100,8 @@ export class Staleness {
       return { kind: 'stalled', store: 'log', entries }
     if (entries > 0 && this.isStateHung && !isLeaderBehind)
       return { kind: 'stalled', store: 'state', entries }
+    const store = this.storeWithHungRead
+    if (store !== undefined && !isLeaderBehind) return { kind: 'stalled', store, entries, isRead: true }
     return undefined
   }
 }

@@ -65,11 +65,17 @@ export class LongReads {
   readonly #held: ActiveRead[] = []
   /** Running reads that wait for the disk. Only the first one reads, so that the log always finds a free thread. */
   readonly #cold: ActiveRead[] = []
+  #readAheadAt = 0
   #scheduled = false
   #stopError: ErrorDetail | undefined
 
   constructor(deps: LongReadsDeps) {
     this.#deps = deps
+  }
+
+  /** How long the disk has been working on the current read, in milliseconds. */
+  get readingMs(): number {
+    return this.#cold.length === 0 ? 0 : this.#deps.scheduler.clock.now() - this.#readAheadAt
   }
 
   /**
@@ -111,6 +117,7 @@ export class LongReads {
 
   #readAhead(): void {
     const next = this.#cold[0]
+    this.#readAheadAt = this.#deps.scheduler.clock.now()
     void (next?.read as RangeRead | undefined)?.readAhead!().then(() => {
       if (this.#cold[0] !== next) return
       this.#running.push(next!.request.connection, this.#cold.shift()!)

@@ -40,6 +40,11 @@ export class ReadQueue {
     return this.#ready.length + this.#backlog.size + this.#held.length
   }
 
+  /** See `LongReads.readingMs`. */
+  get readingMs(): number {
+    return this.#longReads.readingMs
+  }
+
   /** The reads that wait for the entry in progress. A renewal waits nowhere else in this queue. */
   get held(): readonly PendingRead[] {
     return this.#held

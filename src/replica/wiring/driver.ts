@@ -20,7 +20,10 @@ import { Stamper, isAddedStamp } from '../writes/stamper.ts'
 import { Level } from '../../wire/feature-level.ts'
 
 /** Everything that a driver and its subscribers are built from. */
-export type DriverParts = Omit<DriverDeps, 'guard' | 'notes' | 'reads' | 'snapshots' | 'stamper'> &
+export type DriverParts = Omit<
+  DriverDeps,
+  'connectedPeers' | 'guard' | 'notes' | 'reads' | 'snapshots' | 'stamper'
+> &
   HeartbeatNotesDeps &
   Omit<RequestGuardDeps, 'responses'> &
   KeptResponsesDeps & {
@@ -93,6 +96,7 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
   const driver: Driver = new Driver(
     {
       clock,
+      connectedPeers: () => peers.view().flatMap(({ connected, id }) => (connected ? [id] : [])),
       events,
       fastWrites,
       guard,

@@ -322,7 +322,11 @@ function lifecycleParts(
   })
   const parts = { driver, followers, logWrites, snapshotSender }
   const { leadership, speed } = leadershipParts(config, deps, shared, parts)
-  const staleness = new Staleness(electionMs, { logWrites, stateBlockedMs: () => checkpointer.blockedMs })
+  const staleness = new Staleness(electionMs, {
+    logWrites,
+    stateBlockedMs: () => checkpointer.blockedMs,
+    readingMs: (store) => driver.readingMs(store),
+  })
   const readiness = new Readiness(config, { ...shared, events, peers, staleness })
   const departure = new Departure(config, { ...shared, followers, logger })
   const priority = new LeaderPriority(config, {

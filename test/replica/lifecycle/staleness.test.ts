@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { conditionsOf, healthOf } from '../../../src/replica/health/conditions.ts'
-import { Staleness } from '../../../src/replica/lifecycle/staleness.ts'
+import { STALE_MESSAGE, Staleness } from '../../../src/replica/lifecycle/staleness.ts'
 import { memberChange } from '../../../src/wire/members.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
 
@@ -44,7 +44,11 @@ const IMPAIRMENTS: readonly (readonly [string, typeof cutOff, RegExp])[] = [
 
 describe('a stale node', () => {
   it('is one that gets no entries, even if its leader is slow, or comes and goes', () => {
-    const staleness = new Staleness(1000, { logWrites: { runningMs: 0 }, stateBlockedMs: () => 0 })
+    const staleness = new Staleness(1000, {
+      logWrites: { runningMs: 0 },
+      stateBlockedMs: () => 0,
+      readingMs: () => 0,
+    })
     const behind = { isCaughtUp: false, isLeaderBehind: true, commit: 9, applicable: 1, applied: 1 }
     const states = [0, 1, 2, 3, 4].map((second) => {
       staleness.update({ ...behind, now: 1000 * second, hasLeader: second % 2 === 0 })
@@ -60,6 +64,7 @@ describe('a stale node', () => {
           const id = nodeWithRole(cluster, role)
           set(cluster, id, true)
           assert.deepEqual(writeFor(cluster, 7000), [id])
+          assert.ok(cluster.log.includes(`${id}: ${STALE_MESSAGE}`))
           assert.match(healthOf(conditionsOf(cluster.replica(id).view())), cause)
           assert.ok(cluster.leader && cluster.leader !== id)
 
@@ -100,6 +105,7 @@ describe('a leader whose log hangs', () => {
 describe('no node is stale', () => {
   const ALIKE: Readonly<Record<string, (cluster: SimulatedCluster, id: string) => void>> = {
     'all syncs take four seconds': (cluster, id) => cluster.setSyncMs(id, 4000),
+    'all syncs take ten seconds': (cluster, id) => cluster.setSyncMs(id, 10_000),
     'all state stores hang': (cluster, id) => cluster.hangDisk(id, 'state'),
   }
   for (const [situation, slowDown] of Object.entries(ALIKE))
@@ -119,6 +125,6 @@ describe('no node is stale', () => {
       cluster.advance(20_000)
       process.resume()
       writeFor(cluster, 5000)
-      assert.doesNotMatch(cluster.log.join('\n'), /is stale/)
+      assert.ok(!cluster.log.join('\n').includes(STALE_MESSAGE))
     }))
 })
