@@ -1,6 +1,9 @@
 import { callCluster, callRuntime } from './cluster-call.ts'
 import type { ClientDeps } from './deps.ts'
 
+/** The key of the client's internal method for `hasNoRateLimits`. */
+export const HAS_NO_RATE_LIMITS = Symbol.for('balsa.hasNoRateLimits')
+
 /** True if a node's hello says that the cluster has no rate limits. Unlike a request, a hello counts against none. */
 export function hasNoRateLimits(
   { addresses, dispatcher, runtime, timeoutMs }: ClientDeps,

@@ -247,8 +247,6 @@ describe('a call with a mistake', () => {
   }
 
   for (const method of methodsOf(BalsaClient)) {
-    // This one is internal.
-    if (method === 'hasNoRateLimits') continue
     it(`changes only what it names: ${method}`, async () => {
       const calls = CLIENT_CALLS[method] ?? assert.fail(`add ${method} to CLIENT_CALLS`)
       await search(client, method, calls)

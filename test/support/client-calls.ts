@@ -2,13 +2,7 @@ import type { BalsaClient, CallOptions } from '../../src/index.ts'
 
 type Method = Exclude<
   keyof BalsaClient,
-  | keyof NodeJS.EventEmitter
-  | symbol
-  | 'connected'
-  | 'failFastSignal'
-  | 'hasNoRateLimits'
-  | 'namespace'
-  | 'close'
+  keyof NodeJS.EventEmitter | symbol | 'connected' | 'failFastSignal' | 'namespace' | 'close'
 >
 
 type Call = (client: BalsaClient, options: CallOptions) => Promise<unknown>

@@ -1,5 +1,6 @@
 // A key's lifetime is its lease, and a write without one makes the key permanent.
 import type { LeaseInfo } from '../../../client/lease-admin.ts'
+import { HAS_NO_RATE_LIMITS } from '../../../client/rate-limit-probe.ts'
 import type { Entry } from '../../../client/results.ts'
 import { keyAfter, keyString } from '../../../client/scan.ts'
 import { BalsaError, InvalidArgumentError, PermissionDeniedError, TimeoutError } from '../../../errors.ts'
@@ -61,7 +62,7 @@ const mayLookUp = new WeakMap<Call, boolean>()
  */
 export async function expiringAmong(keys: readonly Uint8Array[], call: Call): Promise<Uint8Array[]> {
   try {
-    if (!mayLookUp.has(call)) mayLookUp.set(call, await call.client.hasNoRateLimits(call.options.signal))
+    if (!mayLookUp.has(call)) mayLookUp.set(call, await call.client[HAS_NO_RATE_LIMITS](call.options.signal))
     if (!mayLookUp.get(call)) return []
     const leases = await leaseIdsOf(keys, call)
     return keys.filter((_, i) => leases[i] !== undefined)
