@@ -257,16 +257,23 @@ class EndpointSearch<Response> {
       candidate.hello = hello
       candidate.rank = prefers(hello) ? Rank.Preferred : isCurrent(hello) ? Rank.Current : Rank.NotCurrent
     }
-    this.#enter(candidate, this.#mayWasteRequest(candidate) ? 'failed' : 'ready')
+    if (!this.#mayWasteRequest(candidate)) return this.#enter(candidate, 'ready')
+    this.#enter(candidate, 'failed')
+    if (this.#mayRedial && this.#in('sending').length === 0) this.#add(endpoint)
   }
 
-  /** True if the same node may be working on this read already, and would count a copy against a rate limit. */
+  /**
+   * True if the endpoint may be a single node that has already failed this costly read, or that is still working on it
+   * and would count a copy against a rate limit.
+   */
   #mayWasteRequest({ endpoint }: Candidate): boolean {
     const siblings = this.#candidates.filter((each) => each.endpoint === endpoint)
     const ids = new Set(siblings.flatMap(({ hello }) => hello?.nodeId ?? []))
+    if (ids.size > 1) return false
+    if (siblings.some(({ isAccepted }) => isAccepted)) return true
     // Nothing can be learned from a proxy that refuses probes.
     const isExempt = siblings.some(({ hello, rank }) => hello?.hasNoRateLimits || rank === Rank.NoHello)
-    return ids.size < 2 && !isExempt && siblings.some(({ stage }) => stage === 'sending')
+    return !isExempt && siblings.some(({ stage }) => stage === 'sending')
   }
 
   /** The search for a leader must not take a write to another cluster. */

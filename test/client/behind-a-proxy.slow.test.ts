@@ -219,8 +219,8 @@ describe('a watch behind a proxy that has reached a node before', () => {
     const next = new Outcome(watch[Symbol.asyncIterator]().next())
     await cluster.clock.advance(10)
     const refuse = (): void => {
-      const { listener, isOpen } = cluster.watches.at(-1)!
-      if (isOpen) listener.closed({ code: status.UNIMPLEMENTED, details: 'HTTP status 404' })
+      for (const { listener, isOpen } of cluster.watches)
+        if (isOpen) listener.closed({ code: status.UNIMPLEMENTED, details: 'HTTP status 404' })
     }
     cluster.watches[0]!.listener.message(new Uint8Array(0))
     for (let second = 0; second < 9; second++) {
