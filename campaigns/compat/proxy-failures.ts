@@ -12,7 +12,7 @@ import { BalsaClient } from '../../src/index.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { until } from '../../test/support/until.ts'
-import { Forwarder } from '../impairments/forwarder.ts'
+import { Forwarder } from './forwarder.ts'
 import { PlaintextProxy, PROXIES, RISE_MS } from './proxy-recipes.ts'
 import type { Suite } from './suite.ts'
 

@@ -4,7 +4,7 @@ import type { NodeProcess } from '../../bench/clusters/node.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { PlaintextProxy, RISE_MS } from '../compat/proxy-recipes.ts'
 import type { Entrances, Via } from './entrances.ts'
-import { dropHandshakes, Forwarder } from './forwarder.ts'
+import { dropHandshakes, Forwarder } from '../compat/forwarder.ts'
 
 type Balancer = Forwarder | PlaintextProxy
 

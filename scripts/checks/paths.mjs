@@ -160,6 +160,8 @@ export const PATHS = {
   ],
   balancers: [
     'campaigns/impairments/',
+    'campaigns/compat/forwarder.ts',
+    'campaigns/compat/proxy-recipes.ts',
     'docs/deploy.md',
     'src/client/dispatch/',
     'src/client/feed-stream.ts',

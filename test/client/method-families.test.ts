@@ -63,8 +63,10 @@ describe('similar methods', () => {
           const items: unknown[] = []
           for await (const item of list(client)) items.push(item)
           assert.ok(items.length > 0)
-          assert.deepEqual(await list(client).toArray(), items)
-          await assert.rejects(list(client, AbortSignal.abort()).toArray(), { code: 'ABORTED' })
+          const toArray = (signal?: AbortSignal) =>
+            (list(client, signal) as { toArray(): Promise<unknown[]> }).toArray()
+          assert.deepEqual(await toArray(), items)
+          await assert.rejects(toArray(AbortSignal.abort()), { code: 'ABORTED' })
         })
 
       for (const [method, wait] of Object.entries(WAITS))
