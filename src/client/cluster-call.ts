@@ -51,7 +51,7 @@ export interface ClusterCall<Response> {
   readonly isWrite: boolean
   /**
    * Calls one node, and must time out by itself. The errors of a write must set `outcomeUnknown`. A costly read calls
-   * `accepted` when the node has begun, so that the same endpoint does not get it again.
+   * `accepted` when the node has begun, so that the endpoint gets it again only if it proves to be a load balancer.
    */
   readonly send: (
     endpoint: string,
@@ -179,9 +179,11 @@ class EndpointSearch<Response> {
   /** Tries a silent endpoint on another connection, or returns when that is due. */
   #redial(now: number): number {
     const pending = this.#in('probing', 'sending')
-    if (!this.#mayRedial || pending.length === 0 || pending.some(({ isAccepted }) => isAccepted))
-      return Infinity
-    const dueAt = Math.max(...pending.map(({ since }) => since)) + RACE_AFTER_MS
+    if (!this.#mayRedial || pending.length === 0) return Infinity
+    const { raceAfterMs = RACE_AFTER_MS } = this.#call
+    const dueAt = Math.max(
+      ...pending.map(({ isAccepted, since }) => since + (isAccepted ? raceAfterMs : RACE_AFTER_MS)),
+    )
     if (now < dueAt) return dueAt
     this.#probe(this.#add(this.#endpoints[this.#candidates.length % this.#endpoints.length]!), now)
     return now
@@ -263,7 +265,7 @@ class EndpointSearch<Response> {
   }
 
   /**
-   * True if the endpoint may be a single node that has already failed this costly read, or that is still working on it
+   * True if the endpoint may be a single node that has already accepted this costly read, or that is still working on it
    * and would count a copy against a rate limit.
    */
   #mayWasteRequest({ endpoint }: Candidate): boolean {

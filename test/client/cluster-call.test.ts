@@ -118,6 +118,22 @@ describe('callCluster', () => {
     assert.deepEqual([outcome.value, sent.length], ['leaderless', 2])
   })
 
+  it('races an accepted read once its endpoint has shown two nodes', async () => {
+    const clock = new ManualClock()
+    let [probes, requests] = [0, 0]
+    const identify = async () => ({ ...hello, nodeId: `n${++probes}` })
+    const send: ClusterCall<string>['send'] = async (_endpoint, _remainingMs, _signal, accepted) => {
+      accepted()
+      return ++requests === 1 ? new Promise(() => {}) : 'done'
+    }
+    const call = { endpoints: ['front'], timeoutMs: 30_000, raceAfterMs: 5000, isWrite: false, send }
+    const outcome = new Outcome(callCluster({ clock, identify }, call))
+    await clock.advance(4900)
+    assert.equal(requests, 1)
+    await clock.advance(200)
+    assert.equal(outcome.value, 'done')
+  })
+
   it('repeats neither a write nor an accepted read at its only endpoint', async () => {
     for (const isWrite of [true, false]) {
       let requests = 0

@@ -11,6 +11,7 @@ import type { ReadRequest } from '../../wire/reads.ts'
 import { rangeRequest, rangeResponse } from '../../wire/unary/reads.ts'
 import type { PeerChannels } from '../../requests/peer-channels.ts'
 import { grpcError, internalStatus } from '../../rpc/grpc-errors.ts'
+import { STALE_NODE } from '../../replica/refusals.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { ROOT } from '../../kv/access/access-control.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
@@ -77,6 +78,8 @@ async function stream(call: Call, deps: BackupHandlerDeps): Promise<void> {
   using guard = guards.open(call, 'backup', ADMIN_ONLY)
   call.once('cancelled', () => guard.cancel())
   await whenAllowed(guard)
+  // It might never apply the leader's revision. Without a leader, the read below fails.
+  if (replica.isStale && replica.status.leader !== undefined) throw toError(STALE_NODE, { write: false })
   // Confirm immediately that this node is handling the backup, so that the client does not try another one in the
   // meantime.
   call.sendMetadata({ toHttp2Headers: () => ({}) } as Metadata)
