@@ -271,7 +271,9 @@ class EndpointSearch<Response> {
   #mayWasteRequest({ endpoint }: Candidate): boolean {
     const siblings = this.#candidates.filter((each) => each.endpoint === endpoint)
     const ids = new Set(siblings.flatMap(({ hello }) => hello?.nodeId ?? []))
-    if (ids.size > 1) return false
+    // A single node responds to probes in order.
+    const silent = siblings.findIndex(({ hello, stage }) => stage === 'probing' && hello === undefined)
+    if (ids.size > 1 || (silent >= 0 && siblings.slice(silent).some(({ hello }) => hello))) return false
     if (siblings.some(({ isAccepted }) => isAccepted)) return true
     // Nothing can be learned from a proxy that refuses probes.
     const isExempt = siblings.some(({ hello, rank }) => hello?.hasNoRateLimits || rank === Rank.NoHello)

@@ -134,6 +134,15 @@ describe('callCluster', () => {
     assert.equal(outcome.value, 'done')
   })
 
+  it('repeats a read under a rate limit once a probe has overtaken a silent one', async () => {
+    const { clock, nodes, outcome } = start(['limited'], { isWrite: false })
+    nodes.limited = NODES.silent
+    await clock.advance(600)
+    nodes.limited = { hello: NODES.limited.hello }
+    await clock.advance(500)
+    assert.equal(outcome.value, 'limited')
+  })
+
   it('repeats neither a write nor an accepted read at its only endpoint', async () => {
     for (const isWrite of [true, false]) {
       let requests = 0
