@@ -4,7 +4,7 @@ import { Hosts } from '../rpc/hosts.ts'
 import type { StreamStatus } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
 
-/** How long a server has to respond before the address is dialed again in parallel, in milliseconds. */
+/** Delay before a silent address is dialed again in parallel, in milliseconds. */
 const REDIAL_MS = 500
 
 const MAX_CONNECTIONS = 8

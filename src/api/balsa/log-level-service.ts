@@ -16,7 +16,7 @@ import type { Members } from '../../replica/membership/members.ts'
 import type { PeerChannels } from '../../requests/peer-channels.ts'
 import type { StreamStatus } from '../../rpc/message-stream.ts'
 
-/** How long to wait for another node, in milliseconds. */
+/** Timeout for a relayed call, in milliseconds. */
 const PEER_TIMEOUT_MS = 2000
 
 interface LogLevelDeps {

@@ -1,7 +1,7 @@
 /** The cluster size to assume until a node has listed the members. */
 const TYPICAL_MEMBERS = 3
 
-/** How long an attempt has to respond before the next one starts in parallel, in milliseconds. */
+/** Delay before the next attempt starts in parallel, in milliseconds. */
 export const HEAD_START_MS = 300
 
 /** If one of three nodes is impaired, a random choice picks it this many times in a row once in 6,561 cases. */
@@ -71,7 +71,7 @@ export class Addresses {
     return !belongsToOneNode && this.configured.length < (this.#advertised.length || TYPICAL_MEMBERS)
   }
 
-  /** How often a round tries an address. A load balancer stands for all members. */
+  /** A load balancer gets one attempt per member. */
   attemptsPerRound(address: string): number {
     return this.#knownBalancers.has(address) ? this.#advertised.length || TYPICAL_MEMBERS : 1
   }

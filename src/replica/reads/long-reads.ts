@@ -73,7 +73,7 @@ export class LongReads {
     this.#deps = deps
   }
 
-  /** How long the disk has been working on the current read, in milliseconds. */
+  /** The age of the disk read in progress, in milliseconds. */
   get readingMs(): number {
     return this.#cold.length === 0 ? 0 : this.#deps.scheduler.clock.now() - this.#readAheadAt
   }
