@@ -65,6 +65,8 @@ function runsOf({ bases, segments }: Catalog, nowMs: number): Segment[][] {
     if (endMs === undefined || segment.bytes >= SMALL_BYTES) continue
     const run = runs.at(-1)
     const era = boundaries.findIndex((base) => segment.last < base.revision || endsAt(segment, base))
+    // Merging would encrypt the segment, but restore points from before encryption was turned on need no key.
+    if (era > 0 && !isEncrypted(bases[era - 1]!) && isEncrypted(bases.at(-1)!)) continue
     if (
       run?.endMs === endMs &&
       run.era === era &&

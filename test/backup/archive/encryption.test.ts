@@ -83,6 +83,15 @@ describe('an encrypted archive', () => {
     await assertReads(reader(), 3, 4)
   })
 
+  it('needs no key for the restore points from before encryption was turned on', async () => {
+    const { node, reader } = setUp()
+    await writeBase(node(), 0)
+    for (const revision of [1, 2, 3]) await write(node(), revision, revision)
+    await writeBase(node('new'), 3)
+    await mergeSegments(node('new'), HOUR_MS)
+    assert.deepEqual(await restore(reader(), 1), ['1'])
+  })
+
   it('needs only the new key from the new base on, and none of the old objects after retention', async () => {
     for (const isMergedEarly of [false, true]) {
       const { objects, node, reader } = setUp()
