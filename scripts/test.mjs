@@ -208,7 +208,9 @@ function summarize(results, elapsedMs) {
   console.log(`\n${results.size} test files in ${(elapsedMs / 1000).toFixed(1)} s`)
   for (const [file, result] of results) {
     for (const { name, error } of result.failures) {
-      console.log(`failed: ${file}: ${name}: ${error.trim().split('\n', 1).join('').slice(0, 300)}`)
+      // This line may be all that remains of a long log, so it has the whole message, without the stack.
+      const message = error.replace(/\n\s+at .*/s, '').replaceAll(/\s+/g, ' ')
+      console.log(`failed: ${file}: ${name}: ${message.trim().slice(0, 600)}`)
     }
   }
   if (passed + failed === 0) console.log('no test ran: check the path and pattern (npm test -- --list)')
