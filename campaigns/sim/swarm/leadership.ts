@@ -11,6 +11,9 @@ const SETTLED_MS = 16_000
 /** Includes the backoff after the attempts that were made during the faults. */
 export const LIMIT_MS = 90_000
 
+/** How long a leader that was slow during the faults must be seen to have recovered. */
+const RECOVERY_MS = 12_000
+
 const WRITE_INTERVAL_MS = 500
 
 /** In an otherwise healthy cluster, a clearly slow leader leaves, and then leadership settles. */
@@ -31,6 +34,8 @@ export function expectSlowLeaderToLeave(world: World): void {
 
 /** Starts a new term, because an operator may have chosen the leader of this one. */
 export function replaceLeader(world: World): boolean {
+  // Otherwise, slowness would seem to move with the leadership, and then the manual says that the new leader stays.
+  writeUntil(world, RECOVERY_MS, () => false)
   world.leaderNode?.replica?.leadership.transferTo(undefined, false).catch(() => {})
   writeUntil(world, 3 * world.plan.electionMs, () => false)
   const hasLeader = writeUntil(world, LIMIT_MS, () => world.leader !== undefined)
