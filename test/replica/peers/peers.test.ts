@@ -103,6 +103,17 @@ describe('peers', () => {
       assert.equal(peers.view().find(({ id }) => id === 'n2')?.connected, staysConnected)
     })
 
+  it('that are added back with an older release must repeat their handshake', async () => {
+    const { clock, members, peers, reconnected } = await Fixture.create()
+    peers.connected({ ...n2(7), featureLevel: 0 })
+    members.changed([{ index: 5, configuration: configurationOf(['n1', 'n3']) }])
+    await clock.settle()
+    assert.deepEqual(reconnected, [])
+    members.changed([{ index: 6, configuration: configurationOf(['n1', 'n2', 'n3']) }])
+    await clock.settle()
+    assert.deepEqual(reconnected, ['n2'])
+  })
+
   it('that connect concurrently under one name are not both treated as the first', async () => {
     const { peers } = await Fixture.create()
     const [first, second] = await Promise.all([7, 8].map((incarnation) => peers.admit(n2(incarnation))))
