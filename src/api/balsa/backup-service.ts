@@ -85,7 +85,8 @@ async function stream(call: Call, deps: BackupHandlerDeps): Promise<void> {
   call.sendMetadata({ toHttp2Headers: () => ({}) } as Metadata)
   const snapshot = await replica.snapshot(await currentRevision(deps))
   try {
-    const { stateBytes: estimatedBytes = 0 } = (await replica.diskStatus()) ?? {}
+    const { stateBytes: estimatedBytes = 0 } =
+      (await replica.diskStatus.read()) ?? replica.diskStatus.last ?? {}
     const clusterIdentity = replica.cluster.identity
     await send(
       call,

@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import { waitAtMost, type Clock } from '../../clock.ts'
+import type { Clock } from '../../clock.ts'
 import {
   transferRequest,
   transferResponse,
@@ -15,7 +15,7 @@ import { ActivityRecorder } from '../../telemetry/activity.ts'
 import type { RequestMeter } from '../../requests/request-meter.ts'
 import type { Method } from '../../requests/request.ts'
 import type { NodeConfig } from '../../config/config.ts'
-import type { DiskStatus } from '../../replica/health/disk-space.ts'
+import type { DiskStatus } from '../../replica/health/disk-status.ts'
 import type { Members } from '../../replica/membership/members.ts'
 import { notLeader } from '../../replica/refusals.ts'
 import type { ReplicaView, Replica } from '../../replica/replica.ts'
@@ -49,8 +49,6 @@ const DISK_CACHE_MS = 5000
 
 /** How long a console request waits for the disk, in milliseconds. A node with a hung disk must still show up. */
 const DISK_WAIT_MS = 100
-/** The same for `balsa status`, which takes a node for unreachable after two seconds. */
-const EXACT_WAIT_MS = 1200
 
 /** Returns two status readers: `exact` inspects every file on each call, and `quick` only periodically. */
 export function statusReaders(
@@ -61,28 +59,22 @@ export function statusReaders(
 ): Readonly<Record<'exact' | 'quick', ReadStatus>> {
   const activity = new ActivityRecorder(meter, replica.logWrites.durations, clock)
   void replica.stopped.then(() => activity.stop())
-  let disk: DiskStatus | undefined
   let staleAt = -Infinity
-  let readingSince = Infinity
-  const readDisk = async (): Promise<void> => {
-    staleAt = Infinity
-    readingSince = Math.min(readingSince, clock.now())
-    disk = await replica.diskStatus()
-    readingSince = Infinity
+  const readDisk = (waitMs?: number): Promise<unknown> => {
     staleAt = clock.now() + DISK_CACHE_MS
+    return replica.diskStatus.read(waitMs)
   }
   const status = ({ activityMs }: StatusRequest): StatusResponse => ({
-    ...statusOf(replica.view(), disk, description),
+    ...statusOf(replica.view(), replica.diskStatus.last, description),
     activity: activity.recent(activityMs),
   })
   return {
     async exact(request) {
-      // Each read of a hung disk would block one more thread.
-      if (clock.now() - readingSince < EXACT_WAIT_MS) await waitAtMost(clock, EXACT_WAIT_MS, readDisk())
+      await readDisk()
       return status(request)
     },
     async quick(request) {
-      if (clock.now() >= staleAt) await waitAtMost(clock, DISK_WAIT_MS, readDisk())
+      if (clock.now() >= staleAt) await readDisk(DISK_WAIT_MS)
       return status(request)
     },
   }

@@ -4,9 +4,7 @@ import type { NodeId } from '../../raft/types.ts'
 import type { DiskSpace } from '../../storage/disk.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
 import { lowSpace } from '../refusals.ts'
-import type { Operation, StateMachine } from '../../kv/types.ts'
-import type { DataDirectory, DirectoryUsage } from '../../storage/data-directory.ts'
-import type { Checkpointer } from '../state/checkpointer.ts'
+import type { Operation } from '../../kv/types.ts'
 import type { MemoryGauge } from './memory.ts'
 
 /**
@@ -181,46 +179,5 @@ export class SpaceGuard {
     if (low === wasLow) return
     if (low) logger.warn({ freeBytes, minFreeBytes }, 'low on disk space: only reads and deletes are allowed')
     else logger.info({ freeBytes, minFreeBytes }, 'disk space recovered: writes are allowed again')
-  }
-}
-
-/** Disk space used by keys and their history, in bytes. */
-export interface StateSpace {
-  /** The current versions of all keys. */
-  readonly liveBytes: number
-  /** Older versions that are still readable. */
-  readonly historyBytes: number
-  /** Everything else. It is freed gradually. */
-  readonly reclaimableBytes: number
-}
-
-/** The disk space used by a node's data, and the free space, in bytes. */
-export interface DiskStatus extends DirectoryUsage, DiskSpace {
-  readonly stateSpace: StateSpace
-  /** True if free space is below the limit, so that writes are refused. */
-  readonly lowOnSpace: boolean
-  /** The time since the last checkpoint was written, in milliseconds. */
-  readonly checkpointAgeMs: number
-}
-
-/** Returns a node's disk status. If the disk cannot be read, logs a warning and returns undefined. */
-export async function diskStatusOf(
-  directory: DataDirectory,
-  machine: Pick<StateMachine, 'space'>,
-  guard: SpaceGuard,
-  checkpointer: Checkpointer,
-  { logger }: { readonly logger: Logger },
-): Promise<DiskStatus | undefined> {
-  try {
-    const rows = directory.stateStore.rowBytes?.() ?? Promise.resolve(0)
-    const [usage, space, rowBytes] = await Promise.all([directory.usage(), directory.space(), rows])
-    const { liveBytes, historyBytes } = machine.space
-    const reclaimableBytes = Math.max(0, rowBytes - liveBytes - historyBytes)
-    const stateSpace = { liveBytes, historyBytes, reclaimableBytes }
-    const lowOnSpace = guard.lowSpaceBytes !== undefined
-    return { ...usage, ...space, stateSpace, lowOnSpace, checkpointAgeMs: Math.round(checkpointer.ageMs) }
-  } catch (error) {
-    logger.warn({ err: error }, 'cannot read the disk status')
-    return undefined
   }
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import type { DiskStatus } from '../../../src/replica/health/disk-space.ts'
+import type { DiskStatus } from '../../../src/replica/health/disk-status.ts'
 import { quotaOf } from '../../../src/api/etcd/metrics/metrics.ts'
 import { byGrpc, byJson } from './support/etcd-client.ts'
 import { type LiveNode, startLiveNode } from '../../support/live-cluster.ts'

@@ -39,7 +39,7 @@ export function maintenanceMethods(node: EtcdNode): Readonly<Record<string, Meth
       // Keep a token alive even if it is only used for this call.
       node.store.touchToken(caller)
       const { leader, term, lastIndex, lastApplied, alarm } = replica.view()
-      const disk = await replica.diskStatus()
+      const disk = (await replica.diskStatus.read()) ?? replica.diskStatus.last
       const { stateBytes = 0, logBytes = 0, freeBytes = 0 } = disk ?? {}
       const inUse = sizeOnDisk(stateBytes)
       const size = inUse + sizeOnDisk(logBytes)

@@ -326,7 +326,7 @@ export class Archiver {
     if (this.#isCopying) return
     if (this.#broken !== undefined || losses > 0 || needsNewKeys || isBaseDue(catalog, this.#now, keepMs)) {
       this.#baseRevision = Infinity
-      const { stateBytes = 0 } = (await replica.diskStatus()) ?? {}
+      const { stateBytes = 0 } = (await replica.diskStatus.read()) ?? replica.diskStatus.last ?? {}
       const snapshot = await replica.snapshot(0)
       this.#baseRevision = snapshot.meta.revision
       // A standby may have started copying in the meantime.
