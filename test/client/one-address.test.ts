@@ -8,6 +8,8 @@ import { FakeCluster, FakeNode, Outcome } from './support.ts'
 
 const FRONT = 'front:1'
 const BROKEN = { code: status.UNAVAILABLE, details: 'the connection was reset' }
+/** Enough for the worst seed, which picks the impaired node nine times in a row. */
+const SEARCH_MS = 6500
 const PROGRESS = watchResponse.encode({ revision: 1, events: [], error: undefined })
 
 /** A client that has written through a balancer and the follower n2. Packets to the nodes' addresses are dropped. */
@@ -83,6 +85,47 @@ describe('a client behind one address', () => {
       assert.ok(put.value, `seed ${seed}`)
     }
   })
+
+  const FAULTS: Record<string, (cluster: FakeCluster, firewall: FakeNode) => FakeNode[]> = {
+    'the follower in use is paused': ({ members, n2 }) => {
+      n2.silent = true
+      return [...members]
+    },
+    'its stream breaks, and only followers reach the leader': ({ n2, n3 }, firewall) => {
+      n2.breakStreams()
+      return [firewall, n2, n3]
+    },
+    'its stream stalls, and only followers reach the leader': ({ clock, n1, n2, n3 }, firewall) => {
+      n1.handler = () => undefined
+      clock.after(1000, () => (n1.handler = n1.defaultHandler))
+      return [firewall, n2, n3]
+    },
+    'the leader is paused': (cluster) => {
+      const { clock, members, n1, n2, n3 } = cluster
+      n1.silent = n2.forwardsSilence = n3.forwardsSilence = true
+      n1.handler = () => undefined
+      clock.after(2000, () => {
+        cluster.elect(n3, 2)
+        n2.forwardsSilence = n3.forwardsSilence = false
+      })
+      return [...members]
+    },
+  }
+
+  // With TLS, a hello takes three round trips.
+  for (const helloMs of [0, 350, 700])
+    for (const [fault, begin] of Object.entries(FAULTS))
+      it(`reaches the leader again if a hello takes ${helloMs} ms and ${fault}`, async () => {
+        for (let seed = 1; seed <= 40; seed++) {
+          const { client, clock, cluster, firewall, members, route } = await behindBalancer()
+          for (const node of members) node.helloMs = helloMs
+          const [rng, backends] = [Rng.of(seed, 'balancer'), begin(cluster, firewall)]
+          route(...Array.from({ length: 200 }, () => rng.pick(backends)))
+          const put = new Outcome(client.put('k', 'v', { timeoutMs: SEARCH_MS }))
+          await clock.advance(SEARCH_MS)
+          assert.ok(put.value, `seed ${seed}: ${put.error}`)
+        }
+      })
 
   it('reports the failure of its own endpoint, not that of an advertised address', async () => {
     const { client, clock, firewall, n2 } = await behindBalancer()

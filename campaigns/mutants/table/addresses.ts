@@ -1,4 +1,4 @@
-import { type Mutant, swarm } from '../mutant.ts'
+import { type Mutant, swarm, tests } from '../mutant.ts'
 
 /** Bugs in how a client treats the addresses that nodes advertise. */
 export const ADDRESSES: readonly Mutant[] = [
@@ -50,6 +50,23 @@ export const ADDRESSES: readonly Mutant[] = [
       },
     ],
     caughtBy: swarm('impaired-minority', 'one-address'),
+  },
+  {
+    name: 'slow-balancer-never-ends-round',
+    mistake: 'A client keeps dialing a slow load balancer, and never asks a follower to forward its calls',
+    edits: [
+      {
+        file: 'src/client/dispatch/leader-link.ts',
+        find: 'if (isSilent && ',
+        replace: 'if ((isSilent || true) && ',
+      },
+      {
+        file: 'src/client/dispatch/leader-link.ts',
+        find: 'route.\n      this.#term = -1',
+        replace: 'route.',
+      },
+    ],
+    caughtBy: tests('client/one-address'),
   },
   {
     name: 'watch-waits-for-dropped-address',

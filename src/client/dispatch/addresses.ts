@@ -85,8 +85,9 @@ export class Addresses {
   nextAttemptAt(address: string, pending: readonly number[]): number {
     if (pending.length === 0) return -Infinity
     if (!this.mayBeBalancer(address)) return Infinity
+    const excess = pending.length + 1 - MAX_BALANCED_ATTEMPTS
     // The timer of a head start may fire a little early.
-    const headStarts = pending.length < MAX_BALANCED_ATTEMPTS ? 0.9 : pending.length
+    const headStarts = excess > 0 ? excess ** 2 : 0.9
     return Math.max(...pending) + headStarts * HEAD_START_MS
   }
 }
