@@ -100,12 +100,16 @@ export class SwarmOperator {
     for (const node of this.freesAllDisks ? [...own, ...standby] : needed) this.#freeDisk(node)
   }
 
-  /** While a voter is impaired, a node with a low disk gets no vote, because the majority would depend on it. */
+  /**
+   * A node with a low disk gets no vote if the cluster would then tolerate fewer failures. That can happen while a voter
+   * is impaired, or if the majority would grow.
+   */
   #unblockRepair(withoutData: readonly SimulatedNode[], low: readonly SimulatedNode[]): void {
     const waiting = low.filter(
       (node) => !this.#isVoter(node) && this.#world.plan.swarm!.readReplica !== node.id,
     )
-    const isBlocked = waiting.length > 0 && [...withoutData, ...low].some(this.#isVoter)
+    const growsMajority = this.#voterIds.length % 2 === 1
+    const isBlocked = waiting.length > 0 && (growsMajority || [...withoutData, ...low].some(this.#isVoter))
     this.#blockedRepairPolls = isBlocked ? this.#blockedRepairPolls + 1 : 0
     if (this.#blockedRepairPolls > MAX_REPAIR_POLLS) for (const node of waiting) this.#freeDisk(node)
   }
