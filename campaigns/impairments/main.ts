@@ -2,7 +2,7 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { availableParallelism, tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command, Option } from 'commander'
 import { type System, SYSTEMS } from '../../bench/failover/systems.ts'
@@ -35,6 +35,8 @@ const ROW_TIMEOUT_MS = 240_000
 const FIRST_PORT = 24_001
 const PORTS_PER_LANE = 500
 const MAX_PARALLEL = 12
+/** When its node fails, the dozens of clients in a row need a whole CPU. */
+const DEFAULT_PARALLEL = Math.min(4, availableParallelism())
 
 interface Options {
   readonly systems: readonly System[]
@@ -136,7 +138,7 @@ const program = new Command('npm run campaign -- impairments')
   .addOption(selection('roles', ROLES))
   .addOption(selection('clients', CLIENTS))
   .addOption(selection('via', VIAS).default(['direct'], 'direct'))
-  .option('--parallel <count>', 'the number of rows to run at a time', wholeNumber, 4)
+  .option('--parallel <count>', 'the number of rows to run at a time', wholeNumber, DEFAULT_PARALLEL)
   .option('--no-build', "reuse the examples and etcd's client from the last run")
   .option('--json <file>', 'also write the figure of every call to this file')
 const options = program.parse().opts<Options>()
