@@ -86,6 +86,18 @@ describe('a client behind one address', () => {
     }
   })
 
+  it('forwards through a stale node only if the address has never reached another', async () => {
+    const { n2, n3, route, putsWithin } = await behindBalancer()
+    n2.isStale = true
+    n2.breakStreams()
+    await putsWithin(600)
+    const before = n2.requests.length
+    route(n3, ...Array<FakeNode>(12).fill(n2), n3)
+    n2.breakStreams()
+    await putsWithin(1500)
+    assert.equal(n2.requests.length, before)
+  })
+
   const FAULTS: Record<string, (cluster: FakeCluster, firewall: FakeNode) => FakeNode[]> = {
     'the follower in use is paused': ({ members, n2 }) => {
       n2.silent = true

@@ -52,6 +52,10 @@ export class Addresses {
     this.#knownBalancers.add(address)
   }
 
+  isBalancer(address: string): boolean {
+    return this.#knownBalancers.has(address)
+  }
+
   /**
    * True for a discovered address that has only ever failed. One that was not tried yet is judged by the others. Such
    * an address is still tried, but nothing waits for it.

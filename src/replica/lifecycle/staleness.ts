@@ -69,6 +69,11 @@ export class Staleness {
     return this.#disk.stateBlockedMs() >= this.#timeoutMs || Math.max(log, state) >= this.#limitMs
   }
 
+  /** True if the node is stale, or will be unless its disk recovers. */
+  get isLagging(): boolean {
+    return this.isStale || this.isDiskSlow || this.#disk.logWrites.runningMs >= this.#timeoutMs
+  }
+
   get isStateHung(): boolean {
     return this.#disk.stateBlockedMs() >= this.#limitMs
   }

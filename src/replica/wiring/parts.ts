@@ -108,6 +108,7 @@ interface LifecycleParts {
   readonly leadership: LeadershipTransfer
   readonly speed: SpeedMonitor
   readonly readiness: Readiness
+  readonly staleness: Staleness
   readonly departure: Departure
 }
 
@@ -362,7 +363,7 @@ function lifecycleParts(
     readiness.update()
     checkLeases(state.machine.leases.size)
   })
-  return { addresses, memberChanges, leadership, followers, readiness, departure, speed }
+  return { addresses, memberChanges, leadership, followers, readiness, staleness, departure, speed }
 }
 
 function leadershipParts(

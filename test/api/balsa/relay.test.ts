@@ -43,6 +43,7 @@ async function node(
   id: string,
   peers: ReadonlyMap<string, string>,
   applied = new TestLog(),
+  isLagging = false,
 ): Promise<TestNode> {
   const value = Buffer.alloc(MiB)
   const key = Buffer.from('k')
@@ -57,7 +58,7 @@ async function node(
   }
   const leader = { id: 'n1', clientAddress: '', term: 1 }
   const channels = new PeerChannels({ others: peers }, (address) => new Channel(address, {}))
-  const service = exchangesOf({ id, store, applied, channels, leader: () => leader })
+  const service = exchangesOf({ id, store, applied, channels, isLagging, leader: () => leader })
   const counts = { opened: 0, over: 0 }
   const handle = (stream: IncomingStream): void => {
     counts.opened++
@@ -166,6 +167,18 @@ describe("a follower's client that requests forwarding", () => {
     assert.equal(client.frames[0]!.hello?.nodeId, 'n1')
     assert.deepEqual([client.answered, client.ends], [[1, 2, 3], [undefined]])
     await until('the end of the streams', () => leader.streams.over === 1 && follower.streams.over === 1)
+  })
+
+  it('is warned if this node would hold its writes, and can still read', async () => {
+    const leader = await node('n1', new Map())
+    for (const isLagging of [false, true]) {
+      const follower = await node('n2', new Map([['n1', leader.address]]), new TestLog(), isLagging)
+      const client = new TestClient(follower.address)
+      client.read(1)
+      await client.until(() => client.answered.length === 1)
+      const { isStale = false, nodeId } = client.frames[0]!.hello!
+      assert.deepEqual([nodeId, isStale], ['n1', isLagging])
+    }
   })
 
   it('is notified when the leader is lost', async () => {

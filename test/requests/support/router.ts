@@ -37,6 +37,7 @@ export interface NodeDeps extends Partial<Omit<RouterDeps, 'channels' | 'replica
   readonly store?: Pick<Store, 'read'> | Pick<Store, 'write'>
   readonly applied?: TestLog
   readonly leader?: () => LeaderHint | undefined
+  readonly isLagging?: boolean
   readonly ancestors?: Uint8Array[]
   readonly peerHas?: RouterDeps['replica']['peerHas']
   readonly learnCommit?: RouterDeps['replica']['learnCommit']
@@ -61,6 +62,7 @@ export function hostOf(
   const { channels = { to: () => assert.fail('there is no other node') } } = deps
   const replica = {
     store: deps.store as Store,
+    isLagging: deps.isLagging ?? false,
     isStale: false,
     isStopping: deps.isStopping ?? false,
     events: deps.events ?? new ReplicaEvents(),

@@ -10,7 +10,7 @@ export interface ExchangeHost {
   readonly id: NodeId
   readonly replica: Pick<
     Replica,
-    'applied' | 'cluster' | 'isStale' | 'leaderHint' | 'memberChanges' | 'status' | 'store'
+    'applied' | 'cluster' | 'isLagging' | 'isStale' | 'leaderHint' | 'memberChanges' | 'status' | 'store'
   >
   readonly router: Pick<Router, 'observer' | 'submit'>
   readonly admission: Admission

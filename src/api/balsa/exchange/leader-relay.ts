@@ -11,8 +11,10 @@ import {
   decodeApplied,
   type ClientHello,
   decodeClientFrame,
+  decodeServerFrame,
   encodeClientFrame,
   encodeClientHello,
+  encodeServerHello,
 } from '../../../wire/frames.ts'
 import { WireError } from '../../../wire/protobuf.ts'
 import { exchangeMethod } from '../../../wire/services.ts'
@@ -52,11 +54,14 @@ export class LeaderRelay implements MessageListener {
   #cancelWait: (() => void) | undefined
   /** The end of the leader's stream, if it arrived while frames were held. */
   #ending: { readonly why: StreamStatus | undefined } | undefined
+  /** True until the leader's hello has told the client that this node would hold its responses. */
+  #mustWarn: boolean
 
   constructor(host: ExchangeHost, client: RelayedClient, leader: NodeId, hello: ClientHello) {
     this.#host = host
     this.#relayed = client
     this.#client = client.stream
+    this.#mustWarn = host.replica.isLagging
     const listener = new GuardedListener(this, client.stream)
     this.#leader = host.channels
       .to(leader)
@@ -127,6 +132,7 @@ export class LeaderRelay implements MessageListener {
     let upTo: LogIndex | undefined
     try {
       upTo = decodeApplied(bytes)
+      if (this.#mustWarn) bytes = this.#withWarning(bytes)
     } catch (error) {
       if (!(error instanceof WireError)) throw error
       this.#leader.abort()
@@ -141,6 +147,14 @@ export class LeaderRelay implements MessageListener {
       const release = guarded(() => this.#releaseHeld(), this.#relayed.responder.abort)
       this.#cancelWait = this.#host.replica.applied.whenReached(upTo, release)
     }
+  }
+
+  /** Behind a load balancer, the client then tries another node. Without a choice, it can still read here. */
+  #withWarning(frame: Uint8Array): Uint8Array {
+    const { hello } = decodeServerFrame(frame)
+    if (hello === undefined) return frame
+    this.#mustWarn = false
+    return encodeServerHello({ ...hello, isStale: true })
   }
 
   #releaseHeld(): void {
