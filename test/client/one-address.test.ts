@@ -46,6 +46,13 @@ describe('a client behind one address', () => {
     await putsWithin(1800)
   })
 
+  it('replaces a paused follower with another, without waiting to reach the leader', async () => {
+    const { n2, n3, route, putsWithin } = await behindBalancer()
+    n2.silent = true
+    route(n3)
+    await putsWithin(1000)
+  })
+
   it('follows a new leader through a follower, without waiting for dropped addresses', async () => {
     const { cluster, n1, n2, n3, putsWithin } = await behindBalancer()
     n1.silent = true
