@@ -9,11 +9,8 @@ export const SERVING: readonly Mutant[] = [
     edits: [
       {
         file: 'src/replica/writes/proposals.ts',
-        find: `    for (const { request } of inLog) request?.fail(outcomeUnknown)
-`,
-        replace: `    for (const { request } of inLog) if (outcomeUnknown.notExecuted) request?.fail(outcomeUnknown)
-    this.#queued = inLog
-`,
+        find: `this.#appended.failAll(outcomeUnknown)`,
+        replace: `this.#queued = this.#appended.all`,
       },
     ],
     caughtBy: tests('replica/writes/proposals'),

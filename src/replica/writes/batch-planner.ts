@@ -1,0 +1,152 @@
+import { OWN_SESSION, type PendingWrite } from '../pending.ts'
+import type { AppendedWrites } from './appended-writes.ts'
+
+/**
+ * The maximum size of a batch in bytes, not counting the oldest write. A disk takes barely longer to write this much
+ * than a few bytes. Every write in a batch waits until the whole batch is written.
+ */
+export const MAX_BATCH_BYTES = 1024 * 1024
+
+/**
+ * A write waits until the batches before it are applied. So once an occasional writer competes with a heavy one, the
+ * next SHARED_BATCHES batches are limited to about SHARED_BATCH_WRITES writes each, at some cost in throughput.
+ */
+const SHARED_BATCHES = 200
+const SHARED_BATCH_WRITES = 48
+
+/**
+ * If writes enter the log as fast as they arrive, and pile up there, the queue never shows that clients compete. So a
+ * leader that falls behind keeps a few batches small to find out. That costs throughput, and is therefore rare.
+ */
+const TRIAL_BATCHES = 8
+const TRIAL_INTERVAL_MS = 5000
+
+const NO_SOURCES: ReadonlySet<unknown> = new Set()
+
+/** Sizes and fills a leader's batches, so that one client cannot delay the others. It keeps each session's order. */
+export class BatchPlanner {
+  readonly #appended: Pick<AppendedWrites, 'all' | 'count'>
+  /** The number of upcoming batches to keep small. */
+  #sharedBatches = 0
+  #trialBatches = 0
+  #trialAt = -Infinity
+  /** The sources of the writes that did not fit in the last batch. */
+  #backlogged: ReadonlySet<unknown> = NO_SOURCES
+
+  constructor(appended: Pick<AppendedWrites, 'all' | 'count'>) {
+    this.#appended = appended
+  }
+
+  /**
+   * True if the next batch should wait for the previous one, so that writes wait in the queue, where they are scheduled
+   * fairly, and not in the log.
+   */
+  get shouldWait(): boolean {
+    return this.#sharedBatches + this.#trialBatches > 0 && this.#appended.count >= SHARED_BATCH_WRITES - 1
+  }
+
+  /** Call when one turn was not enough to apply the committed entries. */
+  fellBehind(now: number, queued: readonly PendingWrite[]): void {
+    if (this.#appended.count < 2 * SHARED_BATCH_WRITES || now < this.#trialAt + TRIAL_INTERVAL_MS) return
+    const sources = new Set([...this.#appended.all, ...queued].map(sourceOf))
+    sources.delete(OWN_SESSION)
+    // A lone client competes with nobody.
+    if (sources.size === 1 && !sources.has(undefined)) return
+    this.#trialAt = now
+    this.#trialBatches = TRIAL_BATCHES
+  }
+
+  /** Chooses the next batch. Returns undefined if it takes the whole queue. */
+  split(queued: readonly PendingWrite[], queuedBytes: number): Split | undefined {
+    const maxBytes =
+      queued.length > SHARED_BATCH_WRITES ? this.#batchBytes(queued, queuedBytes) : MAX_BATCH_BYTES
+    if (this.#trialBatches > 0) this.#trialBatches--
+    const split = queuedBytes <= maxBytes ? undefined : fairBatch(queued, maxBytes)
+    this.#backlogged = split === undefined ? NO_SOURCES : new Set(split.rest.map(sourceOf))
+    return split
+  }
+
+  /** True if the last batch left a backlog, and none of it came from this write's client. */
+  isBacklogOfOthers(write: PendingWrite): boolean {
+    const source = sourceOf(write)
+    return source !== undefined && this.#backlogged.size > 0 && !this.#backlogged.has(source)
+  }
+
+  /**
+   * The size limit for the next batch when many writes are queued. It covers at least a fixed share of them, because
+   * choosing them scans the whole queue.
+   */
+  #batchBytes(queued: readonly PendingWrite[], queuedBytes: number): number {
+    const { length } = queued
+    if (isUneven(queued)) this.#sharedBatches = SHARED_BATCHES
+    if (this.#sharedBatches > 0) this.#sharedBatches--
+    else if (this.#trialBatches === 0) return MAX_BATCH_BYTES
+    return Math.min(MAX_BATCH_BYTES, queuedBytes * Math.max(SHARED_BATCH_WRITES / length, 1 / 32))
+  }
+}
+
+/** The waiting writes, split in two. Both parts are in arrival order. */
+export interface Split {
+  readonly batch: PendingWrite[]
+  readonly rest: PendingWrite[]
+}
+
+/**
+ * Chooses the writes to append next when they do not all fit in one batch.
+ *
+ * In arrival order, a hundred-byte write would wait for every large one ahead of it, so the clients with the fewest
+ * queued bytes go first. The oldest write is always included, whatever its size, so that none starves. Writes in the
+ * same session stay in order. Writes in different sessions have no guaranteed order.
+ *
+ * @param waiting at least one write, in arrival order
+ * @param maxBytes the maximum size of the batch, not counting the oldest write
+ */
+export function fairBatch(waiting: readonly PendingWrite[], maxBytes: number): Split {
+  const classes = sizeClasses(waiting)
+  const bytesByClass = new Float64Array(33)
+  for (let i = 1; i < waiting.length; i++) bytesByClass[classes[i]!]! += waiting[i]!.data.length
+  // All classes below `last` fit. Writes in class `last` are included up to the first one that does not fit.
+  let room = maxBytes
+  let last = 0
+  while (last < 32 && bytesByClass[last]! <= room) room -= bytesByClass[last++]!
+  const batch: PendingWrite[] = []
+  const rest: PendingWrite[] = []
+  for (const [i, write] of waiting.entries()) {
+    if (i > 0 && classes[i] === last) room -= write.data.length
+    const isIncluded = i === 0 || classes[i]! < last || (classes[i] === last && room >= 0)
+    ;(isIncluded ? batch : rest).push(write)
+  }
+  return { batch, rest }
+}
+
+/** Returns each write's size class: the bit length of its source's queued bytes, up to and including that write. */
+function sizeClasses(waiting: readonly PendingWrite[]): Uint8Array {
+  const bytesBySource = new Map<unknown, number>()
+  return Uint8Array.from(waiting, (write) => {
+    const source = sourceOf(write)
+    const bytes = write.data.length + (source === undefined ? 0 : (bytesBySource.get(source) ?? 0))
+    if (source !== undefined) bytesBySource.set(source, bytes)
+    return 32 - Math.clz32(bytes)
+  })
+}
+
+/** True if one client has a single write waiting while another has many. */
+function isUneven(waiting: readonly PendingWrite[]): boolean {
+  const counts = new Map<unknown, number>()
+  for (const write of waiting) {
+    const source = sourceOf(write)
+    if (source !== undefined && source !== OWN_SESSION) counts.set(source, (counts.get(source) ?? 0) + 1)
+  }
+  const all = [...counts.values()]
+  return all.includes(1) && all.some((count) => count >= SHARED_BATCH_WRITES / 2)
+}
+
+/**
+ * Identifies a write's client: its session, which may outlast a connection, or else its connection. Undefined if it
+ * has neither.
+ */
+function sourceOf({ session, request }: PendingWrite): number | string | undefined {
+  const connection = request?.connection
+  // Negated so that it cannot collide with a session id.
+  return session ?? (typeof connection === 'number' ? -connection : connection)
+}
