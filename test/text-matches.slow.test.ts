@@ -25,7 +25,8 @@ const EXCEPTIONS: Readonly<Record<string, readonly [count: number, what: string]
   'standby/etcd-connection.ts': [6, "etcd's and grpc-js's errors"],
   'storage/disk-failure.ts': [2, "LevelDB's errors"],
   'telemetry/tracing/open-telemetry.ts': [1, "OpenTelemetry's errors"],
-  'tools/chaos/compose.ts': [3, "Docker's and nsenter's errors"],
+  'tools/chaos/compose/links.ts': [1, "nsenter's errors"],
+  'tools/chaos/compose/target.ts': [2, "Docker's errors"],
   // Constants that only look like English.
   'backup/archive/segment.ts': [1, 'a file signature'],
   'backup/format.ts': [1, 'a file signature'],

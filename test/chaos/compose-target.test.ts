@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { FaultsError } from '../../src/tools/chaos/faults-error.ts'
-import { type RunCommand, openComposeTarget } from '../../src/tools/chaos/compose.ts'
+import type { RunCommand } from '../../src/tools/chaos/compose/project.ts'
+import { openComposeTarget } from '../../src/tools/chaos/compose/target.ts'
 
 interface FakeContainer {
   state: string

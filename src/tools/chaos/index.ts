@@ -1,5 +1,6 @@
 /** `balsa/chaos`: injects faults into a cluster under load and verifies its behavior. */
-export { type ComposeOptions, openComposeTarget } from './compose.ts'
+export type { ComposeOptions } from './compose/project.ts'
+export { openComposeTarget } from './compose/target.ts'
 export { FaultsError } from './faults-error.ts'
 export type { FaultSpan } from './injector.ts'
 export { LocalTarget } from './local/target.ts'
