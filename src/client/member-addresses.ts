@@ -2,7 +2,7 @@ import { systemClock } from '../clock.ts'
 import { dialTls, withoutScheme } from './credentials.ts'
 import { helloOf } from './dispatch/node-stream.ts'
 import type { OperatorOptions } from './operator-call.ts'
-import { grpcConnector } from './runtime.ts'
+import { grpcConnector } from './grpc-connector.ts'
 import type { ClusterStatus } from './status.ts'
 
 /** An advertised address is often unreachable, and then the endpoints should still have time. In milliseconds. */

@@ -15,7 +15,7 @@ import {
 import { type BalsaError, isRateLimited } from '../errors.ts'
 import { callCluster, callRuntime, type ClusterCall, isNodeUnavailable } from './cluster-call.ts'
 import { clientHeaders, dialTls, type ImmediateLogin, type TlsOptions, withoutScheme } from './credentials.ts'
-import { grpcConnector } from './runtime.ts'
+import { grpcConnector } from './grpc-connector.ts'
 import { unaryCall } from './unary-call.ts'
 import type { TokenReport } from '../wire/issuers.ts'
 

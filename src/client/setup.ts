@@ -6,7 +6,8 @@ import {
   checkTimeout,
   type ClientOptions,
 } from './arguments.ts'
-import { type Runtime, systemRuntime } from './runtime.ts'
+import type { Runtime } from './runtime.ts'
+import { systemRuntime } from './system-runtime.ts'
 import { Dispatcher } from './dispatch/dispatcher.ts'
 import { RunningTasks } from './exclusive.ts'
 import { LeaseHolder } from './leases.ts'

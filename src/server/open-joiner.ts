@@ -1,7 +1,7 @@
 import type { Logger } from 'pino'
 import { type ImmediateLogin, loginHeaders } from '../client/credentials.ts'
 import { callRuntime } from '../client/cluster-call.ts'
-import { grpcConnector } from '../client/runtime.ts'
+import { grpcConnector } from '../client/grpc-connector.ts'
 import { systemClock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { loadJoinCredentials } from './certificates.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { systemRuntime } from '../../src/client/runtime.ts'
+import { systemRuntime } from '../../src/client/system-runtime.ts'
 import { BalsaClient, type Change, type ChangesOptions, CompactedError } from '../../src/index.ts'
 import { STAMP_VALID_MS } from '../../src/wire/times.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'

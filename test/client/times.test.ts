@@ -4,7 +4,7 @@ import { queryTimes, TimesCall, type TimesSource } from '../../src/client/times.
 import { systemClock } from '../../src/clock.ts'
 import { BalsaClient, InvalidArgumentError, type ReadOptions, TimeoutError } from '../../src/index.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
-import { systemRuntime } from '../../src/client/runtime.ts'
+import { systemRuntime } from '../../src/client/system-runtime.ts'
 
 const START = Date.now()
 const minute = (count: number): Date => new Date(START + count * 60_000)

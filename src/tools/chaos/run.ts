@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { BalsaClient } from '../../client/client.ts'
-import { grpcConnector } from '../../client/runtime.ts'
+import { grpcConnector } from '../../client/grpc-connector.ts'
 import { dialTls, type ImmediateLogin, type TlsOptions } from '../../client/credentials.ts'
 import { type Clock, systemClock } from '../../clock.ts'
 import { BalsaError, type ErrorCode } from '../../errors.ts'

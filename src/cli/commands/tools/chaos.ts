@@ -150,7 +150,7 @@ async function openTarget(
   const { LocalTarget, openComposeTarget } = await loadChaos()
   if (files !== undefined) return openComposeTarget({ files, ...(project === undefined ? {} : { project }) })
   if (project !== undefined) throw new UsageError("--project requires --compose with the project's files")
-  const { grpcConnector } = await import('../../../client/runtime.ts')
+  const { grpcConnector } = await import('../../../client/grpc-connector.ts')
   const connector = grpcConnector(tls && dialTls(tls))
   return LocalTarget.open(dir, (...args) => connector.status(...args))
 }
