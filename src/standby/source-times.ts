@@ -38,11 +38,14 @@ export async function timesOfReplay(
   // Fast writes that the source's new leader recovered can arrive before they have a time.
   const isDated = machine.readTimes({ revisions: [], fromRevision: revision }).spans.length > 0
   const datedUpTo = isDated ? revision : revision - 1
-  const hasTimes = spans.length > 0 || (isDated && !records.some(hasChanges))
-  const isCovered =
-    spans.at(-1)?.lastRevision === records.at(-1)!.revision &&
-    spans.every(({ firstRevision }, i) => firstRevision <= (spans[i - 1]?.lastRevision ?? datedUpTo) + 1)
-  if (isCovered || !hasTimes) return spans
+  if (coversRevisions(spans, datedUpTo + 1, records.at(-1)!.revision)) return spans
+  if (spans.length === 0) {
+    // Changes bring their times if the source has any. Revisions outside the prefix never do, so for those the only
+    // sign that it has is the time of the revision before them.
+    const isOutsidePrefix = !records.some(hasChanges)
+    const sourceHasTimes = isOutsidePrefix && isDated
+    if (!sourceHasTimes) return []
+  }
   try {
     return [...(await source.times(datedUpTo + 1)).filter(isValidSpan), ...spans]
   } catch (error) {
@@ -50,4 +53,12 @@ export async function timesOfReplay(
     if (error instanceof BalsaError) return spans
     throw error
   }
+}
+
+function coversRevisions(spans: readonly TimeSpan[], first: number, last: number): boolean {
+  const reachesEnd = spans.at(-1)?.lastRevision === last
+  const hasGap = spans.some(
+    ({ firstRevision }, i) => firstRevision > (i === 0 ? first : spans[i - 1]!.lastRevision + 1),
+  )
+  return reachesEnd && !hasGap
 }
