@@ -84,10 +84,14 @@ export function nextTurn(clock: Clock): Promise<void> {
   return new Promise((resolve) => clock.soon(resolve))
 }
 
-/** Waits for `done`, or until the time is up. Rejects if `done` rejects. */
-export async function waitAtMost(clock: Clock, milliseconds: number, done: Promise<void>): Promise<void> {
-  await new Promise<void>((resolve, reject) => {
-    const timer = clock.after(milliseconds, resolve)
+/** Resolves to the result of `done`, or to undefined once the time is up. Rejects if `done` rejects. */
+export async function waitAtMost<T = void>(
+  clock: Clock,
+  milliseconds: number,
+  done: Promise<T>,
+): Promise<T | undefined> {
+  return await new Promise<T | undefined>((resolve, reject) => {
+    const timer = clock.after(milliseconds, () => resolve(undefined))
     done.finally(() => timer.cancel()).then(resolve, reject)
   })
 }

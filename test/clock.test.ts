@@ -2,8 +2,18 @@ import assert from 'node:assert/strict'
 import { syncBuiltinESMExports } from 'node:module'
 import { it } from 'node:test'
 import timers from 'node:timers'
-import { systemClock } from '../src/clock.ts'
+import { systemClock, waitAtMost } from '../src/clock.ts'
 import { startTimer } from '../src/rpc/timeouts.ts'
+import { ManualClock } from './support/manual-clock.ts'
+
+it('a limited wait returns the result, or undefined once the time is up', async () => {
+  const clock = new ManualClock()
+  assert.equal(await waitAtMost(clock, 10, Promise.resolve('result')), 'result')
+  assert.equal(clock.timerCount, 0)
+  const late = waitAtMost(clock, 10, new Promise<string>(() => {}))
+  clock.pass(10)
+  assert.equal(await late, undefined)
+})
 
 it('timers get only delays that Node.js accepts without a warning', (t) => {
   const spies = [t.mock.method(timers, 'setTimeout'), t.mock.method(globalThis, 'setTimeout')]

@@ -95,7 +95,7 @@ export class Place {
   /** Resolves to true if the turn comes within `waitMs`, and a call ahead has finished since `since`. */
   async isOutdated(since: number, waitMs: number): Promise<boolean> {
     if (!this.#hasTurn)
-      await waitAtMost(this.#clock, waitMs, new Promise((resolve) => (this.#wake = resolve)))
+      await waitAtMost(this.#clock, waitMs, new Promise<void>((resolve) => (this.#wake = resolve)))
     return this.#hasTurn && this.progressAt >= since
   }
 

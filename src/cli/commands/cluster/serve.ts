@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { type Command, Option } from 'commander'
 import { type Logger, pino } from 'pino'
 import { loginOf, type TlsFlags } from '../../global-options.ts'
+import { systemClock, waitAtMost } from '../../../clock.ts'
 import { ConfigurationError } from '../../../errors.ts'
 import {
   resolveConfig,
@@ -204,23 +205,11 @@ async function stopNode(node: RunningNode, reason: string, { config, logger, sto
   logger.info({ reason, ...(drainMs > 0 && { drainMs }) }, 'the node is stopping')
   // A second signal skips the waits for the other nodes and for load balancers.
   stop.onRepeat(() => void node.stop())
-  await withTimeout(node.stop(), stopWaitMs + drainMs + STOP_GRACE_MS)
-  const stopError = await withTimeout(node.stopped, STOP_GRACE_MS)
+  const clock = systemClock({ keepAlive: true })
+  await waitAtMost(clock, stopWaitMs + drainMs + STOP_GRACE_MS, node.stop())
+  const stopError = await waitAtMost(clock, STOP_GRACE_MS, node.stopped)
   if (stopError) throw stopError
   logger.info('the node has stopped')
-}
-
-/** Waits for a promise with a timeout. Returns undefined if it times out. */
-async function withTimeout<T>(promise: Promise<T>, timeoutMs: number): Promise<T | undefined> {
-  let timer: NodeJS.Timeout | undefined
-  const timeout = new Promise<undefined>((resolve) => {
-    timer = setTimeout(() => resolve(undefined), timeoutMs)
-  })
-  try {
-    return await Promise.race([promise, timeout])
-  } finally {
-    clearTimeout(timer)
-  }
 }
 
 async function readConfigFile(
