@@ -12,6 +12,7 @@ import {
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js'
 import { loadSync } from '@grpc/proto-loader'
+import { ServiceCall } from '../../src/rpc/grpc-js-handlers.ts'
 
 /** Metadata that interop clients send to have it echoed, as headers and as trailers. */
 const INITIAL = 'x-grpc-test-echo-initial'
@@ -123,15 +124,23 @@ async function respond(call: OutputCall, request: StreamingRequest): Promise<boo
 
 /** Echoes the requested headers, and returns the trailers. */
 function echo(call: { readonly metadata: Metadata; sendMetadata(metadata: Metadata): void }): Metadata {
-  const initial = call.metadata.get(INITIAL)
+  const received = call instanceof ServiceCall ? metadataOf(call) : call.metadata
+  const initial = received.get(INITIAL)
   if (initial.length > 0) {
     const headers = new Metadata()
     headers.set(INITIAL, initial[0]!)
     call.sendMetadata(headers)
   }
   const trailers = new Metadata()
-  for (const value of call.metadata.get(TRAILING)) trailers.add(TRAILING, value)
+  for (const value of received.get(TRAILING)) trailers.add(TRAILING, value)
   return trailers
+}
+
+function metadataOf(call: ServiceCall): Metadata {
+  return Metadata.fromHttp2Headers({
+    [INITIAL]: call.getHeader(INITIAL),
+    [TRAILING]: call.getHeader(TRAILING),
+  })
 }
 
 function isError(status: EchoStatus | null | undefined): status is EchoStatus {

@@ -1,5 +1,4 @@
 import type * as grpc from '@grpc/grpc-js'
-import { createRequire } from 'node:module'
 import { Duplex } from 'node:stream'
 import type { AcceptedStream } from './accepted-stream.ts'
 import { status } from './status.ts'
@@ -50,7 +49,7 @@ function dispatch(call: ServiceCall, method: Method, run: Implementation): void 
 }
 
 /** A call with the interface that grpc-js passes to handlers. */
-class ServiceCall extends Duplex {
+export class ServiceCall extends Duplex {
   request: unknown = undefined
   cancelled = false
   readonly #stream: AcceptedStream
@@ -75,8 +74,9 @@ class ServiceCall extends Duplex {
     })
   }
 
-  get metadata(): grpc.Metadata {
-    return metadataOf(this.#stream)
+  /** Takes the place of `metadata`, whose class would require loading grpc-js. */
+  getHeader(name: string): string | undefined {
+    return this.#stream.context.headers.get(name)
   }
 
   /** The method's path. */
@@ -226,21 +226,6 @@ class ServiceCall extends Duplex {
       this.#endRequests()
     }
   }
-}
-
-/** The metadata names and values that grpc-js accepts. For any others, it would print a warning on every call. */
-const METADATA_NAME = /^[0-9a-z_.-]+$/
-const METADATA_VALUE = /^[ -~]*$/
-
-/** Loads grpc-js on first use, because a node's own handlers never ask. */
-function metadataOf({ context }: AcceptedStream): grpc.Metadata {
-  const { Metadata } = createRequire(import.meta.url)('@grpc/grpc-js') as typeof grpc
-  const fields: Record<string, string> = {}
-  for (const [name] of context.headers.fields) {
-    const value = context.headers.get(name)!
-    if (METADATA_NAME.test(name) && METADATA_VALUE.test(value)) fields[name] = value
-  }
-  return Metadata.fromHttp2Headers(fields)
 }
 
 function isMetadata(value: unknown): value is Metadata {

@@ -1,5 +1,6 @@
 import { Metadata, status } from '@grpc/grpc-js'
 import type * as grpc from '@grpc/grpc-js'
+import type { ServiceCall } from '../../src/rpc/grpc-js-handlers.ts'
 
 /** A method with text messages. `undecodable` fails to decode, and `unwritable` fails to encode. */
 function method(
@@ -84,7 +85,7 @@ export class Echo {
         return done(null, 'done', metadata)
       case 'headers':
         call.sendMetadata(metadata)
-        return done(null, call.metadata.get('name').join())
+        return done(null, (call as unknown as ServiceCall).getHeader('name') ?? '')
       case 'wait':
         return this.#record('say waits')
     }
