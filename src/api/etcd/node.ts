@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { type Clock, sleep } from '../../clock.ts'
+import type { Clock } from '../../clock.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { type RequiredPermissions, ANY_USER } from '../../kv/access/permissions.ts'
@@ -19,9 +19,8 @@ import type { Header } from './messages.ts'
 import type { Admission } from '../../requests/admission.ts'
 import type { NodeCondition } from '../../replica/health/conditions.ts'
 
-/** The timeout for this node to receive the cluster's data, and the polling interval, in milliseconds. */
+/** The timeout for this node to receive the cluster's data, in milliseconds. */
 const SERVING_WAIT_MS = 3000
-const SERVING_POLL_MS = 25
 
 export interface EtcdNodeDeps {
   readonly id: NodeId
@@ -143,14 +142,12 @@ export class EtcdNode {
    * their first election, and a restarted node does not know the latest users and members.
    */
   async whenServing(refusal = errors.noLeader): Promise<void> {
-    for (let waitedMs = 0; this.replica.servingGuard.refusal !== undefined; waitedMs += SERVING_POLL_MS) {
-      if (waitedMs >= SERVING_WAIT_MS) throw refusal
-      await sleep(this.clock, SERVING_POLL_MS)
-    }
-    while (this.clock.now() < this.#startingUntil) {
-      if (this.replica.view().notReady === undefined) this.#startingUntil = -Infinity
-      else await sleep(this.clock, SERVING_POLL_MS)
-    }
+    const { replica } = this
+    const isServing = (): boolean => replica.servingGuard.refusal === undefined
+    if (!isServing() && !(await replica.waits.until(isServing, SERVING_WAIT_MS))) throw refusal
+    const startingMs = this.#startingUntil - this.clock.now()
+    if (startingMs > 0 && !replica.isReady) await replica.waits.until(() => replica.isReady, startingMs)
+    this.#startingUntil = -Infinity
   }
 
   /**

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { waitAtMost, type Clock, sleep } from '../../clock.ts'
+import { waitAtMost, type Clock } from '../../clock.ts'
 import { InvalidArgumentError, TimeoutError, UnavailableError } from '../../errors.ts'
 import type { RoleStatus } from '../../raft/boundary.ts'
 import type { NodeId, Term } from '../../raft/types.ts'
@@ -7,6 +7,7 @@ import { TRANSFER_FEATURE } from '../../transport/hello.ts'
 import type { Driver } from '../driver.ts'
 import type { Members } from '../membership/members.ts'
 import type { PeerView } from '../peers/peers.ts'
+import { StateWaits } from '../state-waits.ts'
 import { describeImpaired, type ImpairmentOf } from './follower-health.ts'
 import type { LifecycleNotes } from './heartbeat-notes.ts'
 
@@ -15,9 +16,6 @@ import type { LifecycleNotes } from './heartbeat-notes.ts'
  * Together with the shutdown itself, this stays below the 10 seconds after which `docker stop` kills the process.
  */
 const MAX_WAIT_MS = 3000
-
-/** How often a stopping node checks for in-flight requests, in milliseconds. */
-const POLL_MS = 5
 
 export interface LeadershipTransferDeps {
   readonly driver: Pick<Driver, 'input' | 'status' | 'waiting'>
@@ -137,8 +135,8 @@ export class LeadershipTransfer {
         () => {}, // the others will elect a leader once this node is gone
       )
     await waitAtMost(clock, MAX_WAIT_MS, transferred)
-    for (const deadline = clock.now() + MAX_WAIT_MS; driver.waiting > 0 && clock.now() < deadline;)
-      await sleep(clock, POLL_MS)
+    // A response has no event.
+    await new StateWaits(clock).until(() => driver.waiting === 0, MAX_WAIT_MS)
   }
 
   #end(): void {

@@ -26,7 +26,6 @@ import type { PeerChannels } from '../peer-channels.ts'
 
 /** A login waits this long for the node's key to be registered, which may take an election. */
 const WAIT_MS = 5000
-const POLL_MS = 10
 
 /** The file only spares the next start a new key, so logins do not wait for a disk that hangs. */
 const FILE_WAIT_MS = 2000
@@ -76,7 +75,8 @@ export class TokenSigner {
       if (clock.now() >= deadline || replica.isStopping)
         return refusal('UNAVAILABLE', 'this node cannot issue tokens until a leader has registered its key')
       this.#startRegistration()
-      await sleep(clock, POLL_MS)
+      const hasEnded = (): boolean => this.#hasActiveKey() || !this.#isRegistering || replica.isStopping
+      await replica.waits.until(hasEnded, deadline - clock.now())
     }
     const { id, privateKey } = this.#key!
     const { ids = [], keys = [] } = parent ?? {}

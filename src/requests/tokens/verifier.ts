@@ -1,4 +1,4 @@
-import { type Clock, sleep, timeOfDay } from '../../clock.ts'
+import { type Clock, timeOfDay } from '../../clock.ts'
 import type { AccessControl } from '../../kv/access/access-control.ts'
 import {
   EXPIRED_TOKEN,
@@ -9,6 +9,7 @@ import {
 } from '../../kv/access/identity.ts'
 import { Level } from '../../kv/feature-level.ts'
 import type { HeldLeases } from '../../kv/types.ts'
+import { StateWaits } from '../../replica/state-waits.ts'
 import { NO_BYTES } from '../../wire/protobuf.ts'
 import {
   ID_BYTES,
@@ -26,7 +27,6 @@ const MAX_CACHED = 10_000
 /** This many tokens can wait, for this long, until this node has caught up with the nodes that issued them. */
 const MAX_WAITING = 1000
 const WAIT_MS = 2000
-const POLL_MS = 20
 
 /** After this many bad signatures within a second, the users that they name get no more checks in that second. */
 export const MAX_BAD_SIGNATURES = 50
@@ -37,6 +37,8 @@ const THROTTLED = refusedToken('too many invalid tokens for this user: try again
 /** The state against which callers are authenticated. */
 export interface CallersSource {
   readonly accessControl: AccessControl
+  /** Default: the state is polled. */
+  readonly waits?: StateWaits
   /** Default: an empty one. */
   readonly machine?: {
     readonly leases: Pick<HeldLeases, 'find'>
@@ -59,6 +61,7 @@ export interface VerifiedToken extends ParsedToken {
 export class TokenVerifier {
   readonly #source: CallersSource
   readonly #clock: Clock
+  readonly #stateWaits: StateWaits
   /** Keyed by a hash of the header. Forged tokens never get here, so they cannot evict others. */
   readonly #verified = new Map<string, VerifiedToken>()
   /** By the same hash. For a while after a wait has timed out, the token is refused without another one. */
@@ -70,6 +73,7 @@ export class TokenVerifier {
   constructor(source: CallersSource, clock: Clock) {
     this.#source = source
     this.#clock = clock
+    this.#stateWaits = source.waits ?? new StateWaits(clock)
   }
 
   /**
@@ -153,9 +157,7 @@ export class TokenVerifier {
 
   async #wait(authorization: string, hash: string): Promise<string | FailedLogin> {
     const token = tokenIn(authorization)!
-    const deadline = this.#clock.now() + WAIT_MS
-    do await sleep(this.#clock, POLL_MS)
-    while (this.#isBehind(token) && this.#clock.now() < deadline)
+    await this.#stateWaits.until(() => !this.#isBehind(token), WAIT_MS)
     this.#waits.set(hash, BEHIND)
     this.#clock.after(WAIT_MS, () => this.#waits.delete(hash))
     return this.identityOf(authorization, hash)!

@@ -1,4 +1,4 @@
-import { waitAtMost, timeOfDay, sleep } from '../../../clock.ts'
+import { waitAtMost, timeOfDay } from '../../../clock.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import { whileLeader } from '../../../replica/while-leader.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../../../wire/archive.ts'
@@ -22,15 +22,11 @@ const NO_PROGRESS = Object.freeze({
   credentials: '',
 })
 
-/**
- * How long a client's compaction waits for the archive, and how often it polls. `etcdctl` times out after five
- * seconds.
- */
+/** How long a client's compaction waits for the archive. `etcdctl` times out after five seconds. */
 const COMPACTION_WAIT_MS = 4000
 
 /** History that has no room is discarded once the archive has taken none of it for this many milliseconds. */
 const MAX_STALL_MS = 60_000
-const POLL_MS = 50
 
 export interface ArchiveManagerDeps extends Pick<ArchiverDeps, 'author' | 'clock' | 'logger'> {
   readonly replica: Replica
@@ -105,8 +101,11 @@ export class ArchiveManager {
     const { clock, replica } = this.#deps
     const deadline = clock.now() + COMPACTION_WAIT_MS
     while (this.#needs(revision) && clock.now() < deadline) {
+      const leftMs = deadline - clock.now()
       // A new leader may have no archiver yet.
-      await waitAtMost(clock, deadline - clock.now(), this.#archiver?.writeNow() ?? sleep(clock, POLL_MS))
+      if (this.#archiver === undefined)
+        await replica.waits.until(() => this.#archiver !== undefined || !this.#needs(revision), leftMs)
+      else await waitAtMost(clock, leftMs, this.#archiver.writeNow())
       if (this.#archiver?.isStalled) break
     }
     if (!this.#needs(revision) || !(replica.compaction.canWait || this.#hurry())) return undefined
