@@ -3,7 +3,7 @@ import { after, before, describe, it } from 'node:test'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
 import type { Browser } from 'playwright-core'
 import { BalsaClient } from '../../src/index.ts'
-import { balsa } from '../cli/support/balsa.ts'
+import { balsaOk } from '../cli/support/balsa.ts'
 import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
 import { callConsole } from '../support/console.ts'
 import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
@@ -157,9 +157,9 @@ describe("the console's pages for operators", { skip: NO_BROWSER }, () => {
     await using tab = await openConsole(browser, cluster.addresses[0]!, 'cluster')
     const fact = tab.page.getByRole('region', { name: 'Archive' })
     const start = ['archive', 'start', temporaryDirectory(), '--endpoints', cluster.addresses.join()]
-    await balsa(...start)
+    await balsaOk(...start)
     await fact.getByText('Not encrypted by Balsa.').waitFor()
-    await balsa(...start, '--encrypt-to', await identityToRecipient(await generateIdentity()))
+    await balsaOk(...start, '--encrypt-to', await identityToRecipient(await generateIdentity()))
     await fact.getByText('Encrypted to 1 public key.').waitFor()
   })
 })

@@ -20,7 +20,7 @@ describe('a command that may not do what was meant', () => {
   after(() => node.stop())
 
   it('warns about a wildcard, and still takes it literally', async () => {
-    await run('role add web')
+    assert.equal((await run('role add web')).exitCode, 0)
     for (const line of [
       'quota set tmp/* --keys 1',
       'role grant web read tmp/*',
@@ -125,7 +125,7 @@ describe('a command that may not do what was meant', () => {
   })
 
   it('shows the requests that a rate limit refuses', async () => {
-    await run('rate-limit set 127.0.0.1 --requests 1')
+    assert.equal((await run('rate-limit set 127.0.0.1 --requests 1')).exitCode, 0)
     await using busy = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 50 })
     await until('refusals', async () => {
       await Promise.allSettled(Array.from({ length: 20 }, () => busy.get('k')))

@@ -132,7 +132,7 @@ describe('with a node', () => {
   after(() => node.stop())
 
   it('suggests --prefix only for a missing key that other keys start with', async () => {
-    await run('put jobs/1 a')
+    assert.equal((await run('put jobs/1 a')).exitCode, 0)
     for (const command of ['get', 'delete']) {
       const { exitCode, text, errors } = await run(`${command} jobs/`)
       assert.deepEqual([exitCode, text], [1, ''])
@@ -157,7 +157,7 @@ describe('with a node', () => {
   it('shows whether access control is on', async () => {
     assert.equal((await run('auth status')).text, 'access control is off\n')
     for (const line of ['user add root pw', 'user grant root root', 'user add ada pw', 'auth enable'])
-      await run(line)
+      assert.equal((await run(line)).exitCode, 0)
     for (const user of ['root', 'ada'])
       assert.equal((await run(`auth status --json --user ${user}:pw`)).text, '{"enabled":true}\n')
   })

@@ -32,13 +32,13 @@ describe('commands with unusual input', () => {
   })
 
   it('accept a TTL in the format that `lease ls` prints', async () => {
-    await run('put', 'long', '1', '--ttl', '2d1h')
+    assert.equal((await run('put', 'long', '1', '--ttl', '2d1h')).exitCode, 0)
     assert.match((await run('get', 'long', '--long')).text, / of 2d1h left/)
     assert.equal((await run('put', 'long', '1', '--ttl', '3M')).exitCode, 2)
   })
 
   it('distinguish binary keys', async () => {
-    await run('put', '--hex', '62e8', '', '62e9', '')
+    assert.equal((await run('put', '--hex', '62e8', '', '62e9', '')).exitCode, 0)
     assert.equal((await run('ls', 'b')).bytes.toString('hex'), '62e80a62e90a')
     assert.match(
       (await run('ls', 'b', '--json')).text,
@@ -89,7 +89,7 @@ describe('commands with unusual input', () => {
   it('accept only passwords that fit into a login', async () => {
     const password = 'a'.repeat(10 * 1024)
     assert.match((await run('user', 'add', 'root', `${password}a`)).errors, /password too long/)
-    await run('user', 'add', 'root', password)
+    assert.equal((await run('user', 'add', 'root', password)).exitCode, 0)
     assert.equal((await run('auth', 'enable')).exitCode, 0)
     assert.equal((await run('--user', `root:${password}`, 'auth', 'disable')).exitCode, 0)
   })

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { balsa } from '../cli/support/balsa.ts'
+import { balsaOk } from '../cli/support/balsa.ts'
 import { skip } from './support/chart.ts'
 import { expect, finish, RECOVER, Release } from './support/release.ts'
 
@@ -13,7 +13,7 @@ describe("the chart's maintenance jobs", { skip }, () => {
     await release.start('balsa-0')
     assert.deepEqual([release.directories('balsa-0'), release.record['finished']], [['balsa'], undefined])
 
-    await balsa('backup', source, '--data', release.path('balsa-0', 'balsa'))
+    await balsaOk('backup', source, '--data', release.path('balsa-0', 'balsa'))
     assert.deepEqual(await release.write('balsa-0', 'later'), ['later', 'old'])
     await finish(release.request({ task: 'restore', source }))
     await release.start('balsa-0')

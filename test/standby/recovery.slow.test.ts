@@ -244,7 +244,7 @@ describe('an archive', { concurrency: true }, () => {
   it('is not restored past a lost user change', async () => {
     const { site, written } = await archiving()
     await using east = site
-    await east.run('role', 'add', 'lost')
+    assert.match(await east.run('role', 'add', 'lost'), /^0\b/)
     const folder = await written()
     const segments = readdirSync(folder).filter((name) => name.endsWith('.seg'))
     await east.client.put('k', '')
@@ -260,7 +260,7 @@ describe('an archive', { concurrency: true }, () => {
   it('gets a new base if a user change is lost', async () => {
     const { site, written } = await archiving()
     await using east = site
-    await east.run('role', 'add', 'lost')
+    assert.match(await east.run('role', 'add', 'lost'), /^0\b/)
     const folder = await written()
     const named = (kind: string) => readdirSync(folder).filter((name) => name.startsWith(kind))
     for (const name of named('changes')) rmSync(join(folder, name))

@@ -119,7 +119,14 @@ describe('restoring an etcd snapshot', () => {
     // Use the built program, which must be able to find its lazily loaded modules.
     const main = fileURLToPath(new URL('../../../dist/cli/main.js', import.meta.url))
     await run(process.execPath, [main, 'restore', saved(stdin), ...PASSWORD, ...member('n1', 'n1,n2', one)])
-    await balsaIn(realWorld({ stdin }), 'restore', '-', ...PASSWORD, ...member('n2', 'n1,n2', other))
+    const piped = await balsaIn(
+      realWorld({ stdin }),
+      'restore',
+      '-',
+      ...PASSWORD,
+      ...member('n2', 'n1,n2', other),
+    )
+    assert.equal(piped.exitCode, 0, piped.errors)
     const state = await stateIn(one)
     assert.equal(state.revision, 9 + 2 ** 40)
     assert.deepEqual(await stateIn(other), state)

@@ -95,8 +95,8 @@ describe('balsa quota', () => {
 
   it('only logs with --log-only, and labels prefixes on request', async () => {
     await using site = await start({ metricsPrefixes: 'on' })
-    await site.run('log-level warn')
-    await site.run('quota set a/ --keys 1 --log-only')
+    assert.match(await site.run('log-level warn'), /^0\b/)
+    assert.match(await site.run('quota set a/ --keys 1 --log-only'), /^0\b/)
     for (const key of ['a/1', 'a/2', 'a/3']) {
       await site.client.put(key, '')
       await site.metrics()
@@ -154,7 +154,7 @@ describe('quotas', () => {
   it('survive a restore from a backup file and from an archive', async () => {
     await using site = await start()
     const [file, archive] = [join(temporaryDirectory(), 'backup'), temporaryDirectory()]
-    await site.run('quota set a/ --keys 1')
+    assert.match(await site.run('quota set a/ --keys 1'), /^0\b/)
     await site.client.put('a/1', '')
     assert.equal((await runBalsa('backup', file, '--endpoints', site.address)).exitCode, 0)
     assert.match(await site.run(`archive start ${archive}`), /^0/)
@@ -166,7 +166,7 @@ describe('quotas', () => {
     await archived(0)
     await site.client.put('b/1', '')
     await site.client.put('b/2', '')
-    await site.run('quota set b/ --keys 1')
+    assert.match(await site.run('quota set b/ --keys 1'), /^0\b/)
     await archived((await site.client.put('a/1', 'last')).revision)
 
     await using fromFile = await restore(file)
@@ -185,7 +185,8 @@ describe('quotas', () => {
       await using east = await start({ clusterName: 'east' })
       await using west = await start({ clusterName: 'west' })
       for (const key of ['a/x/1', 'a/x/2']) await east.client.put(key, '')
-      for (const line of ['a --keys 9', 'a/x/ --keys 1', 'b/ --keys 1']) await east.run(`quota set ${line}`)
+      for (const line of ['a --keys 9', 'a/x/ --keys 1', 'b/ --keys 1'])
+        assert.match(await east.run(`quota set ${line}`), /^0\b/)
       assert.match(await west.run(`follow ${east.address}${flags}`), /^0/)
       const { revision } = await east.client.put('a/x/1', '')
       await until('the standby', async () => {

@@ -7,7 +7,7 @@ import { formatRevisionTime, jsonRevisionTime } from '../../../src/cli/output/re
 import { BalsaClient } from '../../../src/index.ts'
 import { allFeatures, LiveCluster, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
-import { balsa, balsaIn, realWorld } from '../support/balsa.ts'
+import { balsa, balsaIn, balsaOk, realWorld } from '../support/balsa.ts'
 import { entry, fakeWorld } from '../support/fake-context.ts'
 import { until } from '../../support/until.ts'
 
@@ -88,7 +88,7 @@ describe('the times of changes on the command line', () => {
   })
 
   it('are refused outside the history, with one that works and without leaving a file', async () => {
-    await run('compact', '3')
+    assert.equal((await run('compact', '3')).exitCode, 0)
     const dir = temporaryDirectory()
     for (const command of [
       ['get', 'a'],
@@ -113,7 +113,7 @@ describe('a time', () => {
   it('is unknown while the feature level is held', async () => {
     await using node = await startLiveNode({ maxFeatureLevel: '15' })
     const run = async (...args: string[]) => (await balsa(...args, '--endpoints', node.clientAddress)).text
-    await run('put', 'a', '1')
+    await balsaOk('put', 'a', '1', '--endpoints', node.clientAddress)
     assert.equal(await run('history', 'a', '--long'), '2\tunknown\t1\n')
     assert.match(await run('get', 'a', '--json'), /"created":null.*"modified":null/)
   })
@@ -122,7 +122,7 @@ describe('a time', () => {
     await using node = await startLiveNode()
     await allFeatures([node])
     const run = (...args: string[]) => balsa(...args, '--endpoints', node.clientAddress)
-    await run('put', 'a', 'x'.repeat(500_000))
+    assert.equal((await run('put', 'a', 'x'.repeat(500_000))).exitCode, 0)
     for (const [i, command] of [['get'], ['get', '--prefix'], ['history']].entries()) {
       // A new limit starts without debt. The value then uses it up for minutes.
       assert.equal((await run('rate-limit', 'set', '*', '--bytes', `${2 + i}KiB`)).exitCode, 0)

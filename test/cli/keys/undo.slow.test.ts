@@ -53,7 +53,7 @@ describe('balsa changes', () => {
 
   it('continues across a restore', async () => {
     const [file, dir] = [join(temporaryDirectory(), 'backup'), temporaryDirectory()]
-    await run(`backup ${file}`)
+    assert.equal((await run(`backup ${file}`)).exitCode, 0)
     await balsaOk('restore', file, '--dir', dir, '--nodes', '1', '--cluster-name', 'new')
     await using cluster = await LiveCluster.start(dir, 1, 'new')
     await allFeatures(cluster.nodes)

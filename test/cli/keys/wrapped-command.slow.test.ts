@@ -11,7 +11,7 @@ import { CLI } from '../../support/cluster.ts'
 import { type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
-import { balsa } from '../support/balsa.ts'
+import { balsa, balsaOk } from '../support/balsa.ts'
 
 const MANUAL = readFileSync(new URL('../../../docs/leases-and-locks.md', import.meta.url), 'utf8')
 
@@ -75,7 +75,7 @@ describe('a wrapped command', { skip }, () => {
   before(async () => {
     process.chdir(temporaryDirectory())
     node = await startLiveNode()
-    await balsa('--endpoints', node.clientAddress, 'put', 'watched', 'value')
+    await balsaOk('--endpoints', node.clientAddress, 'put', 'watched', 'value')
     for (const [name, text] of Object.entries(SCRIPTS))
       writeFileSync(name, `#!/bin/sh\n${text}\n`, { mode: 0o755 })
     writeFileSync('bare', 'exit 9\n', { mode: 0o755 })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import { cp, rename, rm } from 'node:fs/promises'
 import { describe, it } from 'node:test'
-import { balsa } from '../../cli/support/balsa.ts'
+import { balsa, balsaOk } from '../../cli/support/balsa.ts'
 import { type Flags, TestCluster, type TestNode } from '../../support/cluster.ts'
 
 /** The flags that the Helm chart gives every node. */
@@ -45,7 +45,7 @@ describe('a recovery that reached only one node', () => {
     const [recovered, ...others] = cluster.nodes as [TestNode, TestNode, TestNode]
     await start(cluster, cluster.nodes)
     await Promise.all(cluster.nodes.map((node) => node.stop()))
-    await balsa('recover', '--data', recovered.dataDir, '--force-new-cluster', '--yes')
+    await balsaOk('recover', '--data', recovered.dataDir, '--force-new-cluster', '--yes')
     await start(cluster, others)
 
     recovered.start(flagsOf(cluster))
