@@ -9,7 +9,8 @@ const API = ['telemetry', 'requests', 'rpc', ...REPLICA]
 export const LAYERS = {
   raft: [],
   resources: [],
-  outbound: ['resources'],
+  workarounds: ['resources'],
+  outbound: ['workarounds', 'resources'],
   wire: ['raft'],
   rpc: ['wire'],
   health: ['wire'],
@@ -65,6 +66,8 @@ export default {
     allow('^(bench|campaigns)/', '.'),
     { from: { pathNot: [RAFT, COMMON] }, to: { path: COMMON } },
     allow('^src/(backup|console|requests|server|standby|telemetry)/', '^src/resources/'),
+    allow('^src/(backup|cli|requests|server|standby|storage|telemetry)/', '^src/workarounds/'),
+    allow('^src/resources/packages/', '^src/workarounds/x25519-warning\\.ts$'),
     // Packages and Node's own modules.
     { from: { pathNot: RAFT }, to: { path: 'node_modules/' } },
     { from: { pathNot: RAFT }, to: { dependencyTypes: ['core'] } },

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ALLOCATOR_SETTINGS, nodeFlags } from '../../src/cli/node-flags.ts'
+import { ALLOCATOR_SETTINGS, nodeFlags } from '../../src/workarounds/node-flags.ts'
 import { BalsaClient, type NodeStatus } from '../../src/index.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { CLI, type CommandCost, runBalsa } from '../command.ts'

@@ -65,6 +65,9 @@ export async function previousPackage(release: Release, built?: string): Promise
   rmSync(join(contents, 'etc'), { recursive: true })
   for (const part of ['dist', 'protos', 'node_modules']) rmSync(join(program, part), { recursive: true })
   for (const file of programFiles(tree, 'x64')) cpSync(join(tree, file), join(program, file))
+  // Releases up to 0.4.0 load the installed copy.
+  const grpc = 'node_modules/@grpc/grpc-js'
+  cpSync(join(tree, grpc), join(program, grpc), { recursive: true })
   const unit = readFileSync(join(tree, 'deploy/systemd/balsa.service'), 'utf8')
   writeFileSync(
     join(contents, 'usr/lib/systemd/system/balsa.service'),

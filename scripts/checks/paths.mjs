@@ -8,7 +8,14 @@ import { SLOW_SUFFIX, SUITES } from '../lib/suites.mjs'
 const SLOW_TESTS = `test/**/*${SLOW_SUFFIX}`
 const NO_SUITES = SUITES.map((suite) => `!${suite}`)
 const DEPENDENCIES = ['package.json', 'package-lock.json', '.npmrc']
-const BUILD = [...DEPENDENCIES, 'tsconfig*.json', 'scripts/bootstrap.mjs', 'scripts/lib/', 'src/resources/']
+const BUILD = [
+  ...DEPENDENCIES,
+  'tsconfig*.json',
+  'scripts/bootstrap.mjs',
+  'scripts/lib/',
+  'src/resources/',
+  'src/workarounds/',
+]
 const IMAGE = ['Dockerfile', '.dockerignore', 'docker/ready.sh']
 
 const CONSENSUS = ['src/raft/', 'src/replica/']
@@ -31,7 +38,7 @@ const SCHEDULING = [
   'src/scheduler.ts',
   'src/fair-queue.ts',
   'src/server/memory-ledger.ts',
-  'src/server/garbage-limit.ts',
+  'src/workarounds/garbage-limit.ts',
 ]
 const ETCD_API = ['src/api/etcd/', 'src/api/queue/', 'protos/etcd/']
 

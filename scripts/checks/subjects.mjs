@@ -12,6 +12,10 @@ export const ELSEWHERE = [
   { paths: ['src/index.ts'], tests: ['test/client/'] },
   { paths: ['src/*.ts'], tests: ['test/*.test.ts'] },
   { paths: ['src/resources/'], tests: ['test/scripts/build*', 'test/cli/start-up*'] },
+  {
+    paths: ['src/workarounds/'],
+    tests: ['test/workarounds/', 'test/docs/workarounds*', 'test/cli/start-up*'],
+  },
   { paths: ['src/storage/'], tests: ['test/storage/', 'test/conformance/*store*'] },
   { paths: ['src/transport/'], tests: ['test/transport/', 'test/conformance/*transport*'] },
   { paths: ['src/tools/chaos/'], tests: ['test/chaos/'] },

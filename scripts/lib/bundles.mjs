@@ -64,6 +64,7 @@ export async function bundleProgram(dist) {
   await bundleProtos(dist)
   await bundleStoreCommands(dist)
   await bundleServe(dist)
+  await inlineBytecodeLoader(dist)
   // For the release's bill of materials.
   writeFileSync(join(dist, 'inlined.json'), JSON.stringify([...new Set(inlined)].sort()))
   chmodSync(join(dist, 'cli', 'main.js'), 0o755)
@@ -83,13 +84,13 @@ async function inlinePackages(dist, file) {
     allowOverwrite: true,
     format: 'esm',
     ...PREFER_ES_MODULES,
-    external: ['@grpc/grpc-js'],
     metafile: true,
     banner: {
       js: `// Includes other packages: see ${basename(licenseFile)}.
 const require = process.getBuiltinModule('node:module').createRequire(import.meta.url)`,
     },
     plugins: [
+      sharedGrpc(file),
       {
         name: 'only-packages',
         setup: (build) =>
@@ -101,6 +102,26 @@ const require = process.getBuiltinModule('node:module').createRequire(import.met
   })
   rmSync(join(dist, `${file}.map`), { force: true })
   return writeLicenses(dist, licenseFile, packagesIn(metafile))
+}
+
+/**
+ * Gives inlined packages the copy of grpc-js that the rest of a node uses.
+ *
+ * @param {string} file the bundle, relative to the build directory
+ * @returns {import('esbuild').Plugin}
+ */
+function sharedGrpc(file) {
+  const namespace = 'shared-grpc'
+  const loader = posix.relative(posix.dirname(file), 'workarounds/load-package.js')
+  const contents = `import { loadPackage } from '${loader}'\nmodule.exports = loadPackage('grpc')`
+  return {
+    name: namespace,
+    setup(build) {
+      build.onResolve({ filter: /^@grpc\/grpc-js$/ }, () => ({ path: 'grpc', namespace }))
+      build.onResolve({ filter: /./, namespace }, () => ({ external: true }))
+      build.onLoad({ filter: /./, namespace }, () => ({ contents }))
+    },
+  }
 }
 
 /**
@@ -270,6 +291,8 @@ async function bundleStoreCommands(dist) {
     packages: 'external',
     external: ['./server/node.js', './client/backup.js'],
     plugins: [withoutCommands()],
+    banner: { js: '(function (module, require) {' },
+    footer: { js: '})' },
     // A script that is loaded from bytecode cannot use `import()`.
     supported: { 'dynamic-import': false },
     platform: 'node',
@@ -280,6 +303,24 @@ async function bundleStoreCommands(dist) {
   })
   await esbuild.stop()
   saveBytecode(join(dist, 'cli', 'store-commands.cjs'))
+}
+
+/**
+ * Saves every command from loading one more file.
+ *
+ * @param {string} dist the build directory
+ */
+async function inlineBytecodeLoader(dist) {
+  await bundle(dist, {
+    entryPoints: ['cli/main.js'],
+    outfile: 'cli/main.js',
+    allowOverwrite: true,
+    format: 'esm',
+    keepNames: false,
+    external: ['./cli/commands/*', './cli/process.js', './workarounds/descriptors.js'],
+    sourcemap: existsSync(join(dist, 'cli', 'main.js.map')),
+    sourcesContent: false,
+  })
 }
 
 /**
@@ -322,7 +363,7 @@ function withoutCommands(except) {
 }
 
 /**
- * Saves V8's code cache of a file, for src/cli/main.ts. Compiling takes a fifth of the CPU time of a put.
+ * Saves V8's code cache of a file, for src/workarounds/bytecode.ts. Compiling takes a fifth of the CPU time of a put.
  *
  * @param {string} file
  */
@@ -330,7 +371,7 @@ function saveBytecode(file) {
   // Without --no-lazy, the cache has only the functions that have run. But V8 refuses one that is saved with this flag still set.
   const program = `const [, file, cache] = process.argv
     v8.setFlagsFromString('--no-lazy')
-    const script = new vm.Script(require('module').wrap(fs.readFileSync(file, 'utf8')))
+    const script = new vm.Script(fs.readFileSync(file, 'utf8'))
     v8.setFlagsFromString('--lazy')
     fs.writeFileSync(cache, script.createCachedData())`
   const cache = `${file}.${process.version}-${process.arch}.cache`

@@ -4,6 +4,14 @@ import { join, relative } from 'node:path'
 
 /** @typedef {{ name: string, version: string, license: string, text: string }} Component */
 
+/** Discloses `withoutReplVariable` in main.mjs. */
+const NODE_PEDIGREE = {
+  patches: [{ type: 'unofficial' }],
+  notes:
+    'In the single executables, four bytes of Node.js are overwritten: the name NODE_REPL_EXTERNAL_MODULE becomes ' +
+    'VOID_REPL_EXTERNAL_MODULE. The Debian packages and the image do not have this change.',
+}
+
 /** @param {string} path */
 export function readJson(path) {
   return JSON.parse(readFileSync(path, 'utf8'))
@@ -23,6 +31,17 @@ function dependenciesOf(root) {
 }
 
 /**
+ * The directories of the dependencies, and of the packages that the bundler has inlined.
+ *
+ * @param {string} root
+ */
+export function shippedPackages(root) {
+  /** @type {string[]} */
+  const inlined = readJson(join(root, 'dist', 'inlined.json'))
+  return [...new Set([...dependenciesOf(root), ...inlined.map((path) => path.replace(/\/$/, ''))])]
+}
+
+/**
  * The files that the program needs on one platform, relative to the root.
  *
  * @param {string} root
@@ -30,7 +49,9 @@ function dependenciesOf(root) {
  */
 export function programFiles(root, arch) {
   const isUnused = /\.(map|md|cache|[cm]?ts|cc|h|gyp|proto\.txt)$|\/(test|docs|deps|esnext)\/|^dist\/\.|musl/
-  const files = ['dist', 'protos', ...dependenciesOf(root)].flatMap((directory) =>
+  // The program runs the copy in its resources.
+  const packages = dependenciesOf(root).filter((path) => path !== 'node_modules/@grpc/grpc-js')
+  const files = ['dist', 'protos', ...packages].flatMap((directory) =>
     readdirSync(join(root, directory), { recursive: true, withFileTypes: true })
       .filter((entry) => entry.isFile())
       .map((entry) => relative(root, join(entry.parentPath, entry.name)))
@@ -53,9 +74,7 @@ export function programFiles(root, arch) {
  * @returns {Component[]}
  */
 export function componentsOf(root, nodePackage) {
-  /** @type {string[]} */
-  const inlined = readJson(join(root, 'dist', 'inlined.json'))
-  const packages = [...dependenciesOf(root), ...inlined].map((path) => componentAt(join(root, path)))
+  const packages = shippedPackages(root).map((path) => componentAt(join(root, path)))
   const unique = new Map(packages.map((each) => [`${each.name}@${each.version}`, each]))
   const native = join(root, 'node_modules', 'classic-level', 'deps')
   const libraries = ['leveldb', 'snappy'].map((name) => {
@@ -106,7 +125,14 @@ export function sbomOf(components, release) {
   const listed = components.map(({ name, version, license }) => {
     const kind = ['node', 'leveldb', 'snappy'].includes(name) ? 'generic' : 'npm'
     const purl = `pkg:${kind}/${name.replace('@', '%40')}${version && `@${version}`}`
-    return { type: 'library', name, ...(version && { version }), purl, licenses: [{ expression: license }] }
+    return {
+      type: 'library',
+      name,
+      ...(version && { version }),
+      purl,
+      licenses: [{ expression: license }],
+      ...(name === 'node' && { pedigree: NODE_PEDIGREE }),
+    }
   })
   const metadata = { component: { type: 'application', name: 'balsa', version: release } }
   return `${JSON.stringify({ bomFormat: 'CycloneDX', specVersion: '1.5', version: 1, metadata, components: listed }, undefined, 2)}\n`

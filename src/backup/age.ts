@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Stanza } from 'age-encryption'
 import { DamagedDataError, InvalidArgumentError } from '../errors.ts'
-import { loadPackage } from '../resources/load-package.ts'
+import { loadPackage } from '../workarounds/load-package.ts'
 
 // Not imported from encryption.ts, which imports this file.
 type Content = Iterable<Uint8Array> | AsyncIterable<Uint8Array>

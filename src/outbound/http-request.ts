@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import https, { type RequestOptions } from 'node:https'
-import { loadPackage } from '../resources/load-package.ts'
+import { loadPackage } from '../workarounds/load-package.ts'
 
 /** An import would also load Node's WebSocket client, which takes 6 MB. */
 const http = process.getBuiltinModule('node:http')

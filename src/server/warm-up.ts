@@ -12,6 +12,7 @@ import { Channel } from '../rpc/channel.ts'
 import type { DialOptions } from '../rpc/dialed-connection.ts'
 import { Hosts } from '../rpc/hosts.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
+import { flagSwitch, QUIET_FLAGS, WARM_UP_FLAGS } from '../workarounds/v8-flags.ts'
 
 /**
  * How often a node checks whether it is quiet, in milliseconds. The warm-up starts after the first quiet interval. By
@@ -29,20 +30,6 @@ const ROUNDS = 300
 const OTHER_CALLS_EVERY = 7
 
 const CALL_TIMEOUT_MS = 5000
-
-/**
- * V8 flags for a quiet node, each with its default. V8 normally optimizes a function only after 400 calls. It also
- * discards most optimized code when it shrinks an idle heap, because no live request keeps the hidden classes alive.
- */
-const QUIET_FLAGS: Flags = [
-  ['--invocation-count-for-maglev=30', '--invocation-count-for-maglev=400'],
-  ['--no-memory-reducer-favors-memory', '--memory-reducer-favors-memory'],
-]
-
-/** Otherwise the young generation would grow during the warm-up, and keep its pages. */
-const WARM_UP_FLAGS: Flags = [['--semi-space-growth-factor=1', '--semi-space-growth-factor=2']]
-
-type Flags = readonly (readonly [flag: string, usual: string])[]
 
 const DIR_PREFIX = 'balsa-warm-up-'
 
@@ -81,11 +68,7 @@ export interface WarmUpDeps {
  */
 export function warmUpWhenQuiet(deps: WarmUpDeps): () => Promise<void> {
   const { clock, work, setV8Flag } = deps
-  // Only Node 24's V8 has all of these flags, and an unknown flag would print an error.
-  const canSet = setV8Flag !== undefined && process.versions.v8.startsWith('13.')
-  const setFlags = (flags: Flags, isOn: boolean): void => {
-    if (canSet) for (const [flag, defaultFlag] of flags) setV8Flag(isOn ? flag : defaultFlag)
-  }
+  const setFlags = flagSwitch(setV8Flag)
   let last = { at: clock.now(), work: work() }
   let isStopped = false
   let running: Promise<void> | undefined

@@ -15,7 +15,7 @@ import { errors } from '../api/etcd/errors.ts'
 import { loadEtcdProtos, type Method, methodsOf } from '../api/etcd/messages.ts'
 import { splitAddress } from '../rpc/dialed-connection.ts'
 import type { SourceAccess } from './source.ts'
-import { loadPackage } from '../resources/load-package.ts'
+import { loadPackage } from '../workarounds/load-package.ts'
 import { status } from '../rpc/status.ts'
 import type { StreamStatus } from '../rpc/message-stream.ts'
 

@@ -16,7 +16,7 @@ import type { CertificateStatus } from '../wire/cluster.ts'
 import type { FollowStatus } from '../wire/follow.ts'
 import { type LimitMode, usageRatio } from '../wire/limits.ts'
 import type { NodeCondition } from '../replica/health/conditions.ts'
-import { loadPackage } from '../resources/load-package.ts'
+import { loadPackage } from '../workarounds/load-package.ts'
 
 /** The sampling interval for event loop delay, in milliseconds. Each sample wakes an idle process. */
 const SAMPLE_INTERVAL_MS = 100
@@ -161,6 +161,7 @@ export interface Reading {
   /** Undefined if nothing was measured since the last reading. */
   readonly eventLoopDelay: EventLoopDelay | undefined
   readonly memory: NodeJS.MemoryUsage
+  readonly forcedCollections: Durations
   readonly config: Pick<NodeConfig, 'memory' | 'memorySource'>
   readonly certificates: readonly CertificateStatus[]
 }
@@ -359,6 +360,12 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     '1 if free space is below `--min-free-bytes`',
     ({ disk }) => disk && Number(disk.lowOnSpace),
   ),
+  {
+    name: 'balsa_forced_gc_duration_seconds',
+    type: 'histogram',
+    help: 'Pauses for garbage collections that a small node forced',
+    read: ({ forcedCollections }) => [[forcedCollections]],
+  },
   {
     name: 'balsa_memory_limit_bytes',
     type: 'gauge',

@@ -84,7 +84,7 @@ describe('startup of put and get', () => {
 
   it('has bytecode that this Node accepts', async () => {
     const check = `const [, file, cache] = process.argv
-      const script = new vm.Script(require('module').wrap(fs.readFileSync(file, 'utf8')), { cachedData: fs.readFileSync(cache) })
+      const script = new vm.Script(fs.readFileSync(file, 'utf8'), { cachedData: fs.readFileSync(cache) })
       script.cachedDataRejected`
     const files = [BUNDLE, `${BUNDLE}.${process.version}-${process.arch}.cache`]
     const { stdout } = await promisify(execFile)(process.execPath, ['-p', check, ...files], { cwd: ROOT })

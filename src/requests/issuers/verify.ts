@@ -1,5 +1,5 @@
 import type { JWTVerifyGetKey, JWK } from 'jose'
-import { loadPackage } from '../../resources/load-package.ts'
+import { loadPackage } from '../../workarounds/load-package.ts'
 import { headerIn } from '../../wire/issuers.ts'
 
 /** Only asymmetric ones: with any other, knowing a public key would be enough to sign. */

@@ -1,1 +1,2 @@
-export { Client, credentials, Metadata } from '@grpc/grpc-js'
+// All of it, because OpenTelemetry's exporter uses this copy too.
+export * from '@grpc/grpc-js'

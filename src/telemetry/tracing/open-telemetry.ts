@@ -1,6 +1,5 @@
 // The build bundles the OpenTelemetry packages into this file. They are not installed in production, so no other file
 // may import them.
-import { createRequire } from 'node:module'
 import * as otel from '@opentelemetry/api'
 import { diagLogLevelFromString, setGlobalErrorHandler, W3CTraceContextPropagator } from '@opentelemetry/core'
 import {
@@ -24,6 +23,7 @@ import { type Span, type TracedApi, type TracedCaller, type Tracer, unsampledSpa
 import { throttle } from '../../transport/throttle.ts'
 import { type TraceContext, validTrace } from '../../wire/trace-context.ts'
 import type { ClusterRef } from '../../wire/types.ts'
+import { loadPackage } from '../../workarounds/load-package.ts'
 import type { TracingSettings } from './otel-variables.ts'
 import { parentOf } from './propagators.ts'
 
@@ -33,7 +33,7 @@ const EXPORTERS = Object.freeze({
   'http/json': () => import('@opentelemetry/exporter-trace-otlp-http'),
   grpc: () => {
     // The exporter would load this for its first batch, when an upgrade may have removed the files.
-    createRequire(import.meta.url)('@grpc/grpc-js')
+    loadPackage('grpc')
     return import('@opentelemetry/exporter-trace-otlp-grpc')
   },
 })

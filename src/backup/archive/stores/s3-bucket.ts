@@ -7,7 +7,7 @@ import { callService } from './s3-request.ts'
 import { CredentialCache, credentialSource } from './s3-credentials.ts'
 import { rejectsCredentials, responseError, safeToken, type S3Failure } from './s3-errors.ts'
 import { bucketUrl, s3Settings } from './s3-settings.ts'
-import { loadPackage } from '../../../resources/load-package.ts'
+import { loadPackage } from '../../../workarounds/load-package.ts'
 
 export interface S3Options {
   /**

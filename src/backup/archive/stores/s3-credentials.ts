@@ -4,7 +4,7 @@ import { AbortedError, PermissionDeniedError } from '../../../errors.ts'
 import { callService, type Network } from './s3-request.ts'
 import { s3Unavailable, safeToken } from './s3-errors.ts'
 import type { Profile, S3Settings } from './s3-settings.ts'
-import { loadPackage } from '../../../resources/load-package.ts'
+import { loadPackage } from '../../../workarounds/load-package.ts'
 
 export interface Credentials {
   readonly accessKeyId: string

@@ -4,7 +4,7 @@ import { devNull, homedir } from 'node:os'
 import { join } from 'node:path'
 import { InvalidArgumentError } from '../../../errors.ts'
 import { encodingOf } from '../../../text.ts'
-import { loadPackage } from '../../../resources/load-package.ts'
+import { loadPackage } from '../../../workarounds/load-package.ts'
 
 export interface S3Settings {
   readonly region: string

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
-import { ALLOCATOR_SETTINGS, nodeFlags, v8Flags } from '../../src/cli/node-flags.ts'
+import { ALLOCATOR_SETTINGS, nodeFlags } from '../../src/workarounds/node-flags.ts'
+import { v8Flags } from '../../src/workarounds/v8-flags.ts'
 
 describe('the Node.js flags for a node', () => {
   it('keep the young generation small', () => {

@@ -5,18 +5,6 @@
  */
 export const ALLOCATOR_SETTINGS: Readonly<Record<string, string>> = Object.freeze({ MALLOC_ARENA_MAX: '2' })
 
-/** The V8 flags that every node sets itself, because `NODE_OPTIONS` does not allow them. */
-export function v8Flags(v8Version: string): string[] {
-  // If one burst of requests survives a garbage collection, V8 assumes that all later ones will too, and allocates them
-  // in the old generation. There they keep their messages alive long after they finish.
-  const flags = ['--no-allocation-site-pretenuring']
-  // V8 collects the young generation when its buffers take four times this size. With Node 24's default that never
-  // happens, and a full collection, which costs a hundred times as much, frees every 20 MB of messages instead.
-  // An unknown flag would print an error.
-  if (v8Version.startsWith('13.')) flags.push('--scavenger-max-new-space-capacity-mb=2')
-  return flags
-}
-
 /**
  * V8 lets the young generation grow to 32 MiB, or 128 MiB with Node 24 on a large machine. More than 16 MiB does not
  * make a node faster.

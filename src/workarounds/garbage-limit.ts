@@ -1,5 +1,6 @@
 import { getHeapStatistics } from 'node:v8'
 import { runInNewContext } from 'node:vm'
+import type { DurationHistogram } from '../clock.ts'
 import { MIB } from '../units.ts'
 
 /** A larger node has more room for garbage, and collecting its heap in one pause could cause an election. */
@@ -23,8 +24,14 @@ export interface Heap {
  *
  * Node.js 24 frees no buffer while a full collection is marking. If other processes keep V8's threads from running,
  * that takes half a second, in which large values leave several hundred megabytes of garbage.
+ *
+ * @param pauses receives the duration of each collection
  */
-export function garbageLimit(limitBytes: number, heap: Heap): (() => void) | undefined {
+export function garbageLimit(
+  limitBytes: number,
+  heap: Heap,
+  pauses: DurationHistogram,
+): (() => void) | undefined {
   if (limitBytes > MAX_LIMIT_BYTES) return undefined
   let fewestBuffers = Infinity
   return () => {
@@ -32,7 +39,9 @@ export function garbageLimit(limitBytes: number, heap: Heap): (() => void) | und
     fewestBuffers = Math.min(fewestBuffers, buffers)
     if (objects + buffers < SAFE_SHARE * limitBytes) return
     if (buffers - fewestBuffers < GROWTH_SHARE * limitBytes) return
+    const startedAt = performance.now()
     heap.collect()
+    pauses.add(performance.now() - startedAt)
     fewestBuffers = heap.sizes().buffers
   }
 }

@@ -1,13 +1,13 @@
 import { compileFunction } from 'node:vm'
-import { readResource } from './files.ts'
-import type * as Age from './packages/age.ts'
-import type * as Aws from './packages/aws.ts'
-import type * as Grpc from './packages/grpc.ts'
-import type * as Jose from './packages/jose.ts'
-import type * as Prometheus from './packages/prometheus.ts'
-import type * as ProxyAgent from './packages/proxy.ts'
+import { readResource } from '../resources/files.ts'
+import type * as Age from '../resources/packages/age.ts'
+import type * as Aws from '../resources/packages/aws.ts'
+import type * as Grpc from '../resources/packages/grpc.ts'
+import type * as Jose from '../resources/packages/jose.ts'
+import type * as Prometheus from '../resources/packages/prometheus.ts'
+import type * as ProxyAgent from '../resources/packages/proxy.ts'
 
-/** The build bundles each file in `packages` with everything that it imports, so other code imports only its types. */
+/** The build bundles each file in `resources/packages` with everything that it imports, so other code imports only its types. */
 interface Packages {
   readonly age: typeof Age
   readonly aws: typeof Aws
