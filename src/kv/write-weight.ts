@@ -33,8 +33,14 @@ export function weightOf(operation: Operation, keys: KeySpace, leases: Leases): 
       return { deletions: leases.maxKeysOf(operation.lease), responseBytes: 0 }
     case 'transaction':
       return transactionWeight(operation, keys)
-    default:
+    case 'putMany':
+    case 'increment':
+    case 'compact':
+    case 'grantLease':
+    case 'rights':
       return undefined
+    default:
+      return operation satisfies never
   }
 }
 
@@ -47,16 +53,24 @@ function transactionWeight(transaction: Extract<Step, { type: 'transaction' }>, 
     else for (const cell of keys.firstOf(range, limit)) weight.responseBytes += keys.size(cell)
   }
   const add = (step: Step): void => {
-    if (step.type === 'transaction') {
-      step.then.forEach(add)
-      step.otherwise.forEach(add)
-    } else if (step.type === 'put') weight.responseBytes += step.previous ? sizeOf(keys, step.key) : 0
-    else if (step.type === 'range') {
-      if (!step.countOnly) addEntries(step, step.limit)
-    } else {
-      if (step.previous) addEntries(step, 0)
-      if (isSingleKey(step)) weight.deletions++
-      else weight.deletions += ++ranges > MAX_RANGES ? Infinity : keys.count(step.from, step.to)
+    switch (step.type) {
+      case 'transaction':
+        step.then.forEach(add)
+        step.otherwise.forEach(add)
+        break
+      case 'put':
+        if (step.previous) weight.responseBytes += sizeOf(keys, step.key)
+        break
+      case 'range':
+        if (!step.countOnly) addEntries(step, step.limit)
+        break
+      case 'delete':
+        if (step.previous) addEntries(step, 0)
+        if (isSingleKey(step)) weight.deletions++
+        else weight.deletions += ++ranges > MAX_RANGES ? Infinity : keys.count(step.from, step.to)
+        break
+      default:
+        return step satisfies never
     }
   }
   add(transaction)

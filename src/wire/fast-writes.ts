@@ -20,7 +20,13 @@ export function mayBeFast(operation: Operation): boolean {
       return !operation.previous
     case 'putMany':
       return !operation.puts.some(({ lease }) => lease)
-    default:
+    case 'cas':
+    case 'increment':
+    case 'compact':
+    case 'transaction':
+    case 'grantLease':
+    case 'revokeLease':
+    case 'rights':
       return false
   }
 }

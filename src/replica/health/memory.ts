@@ -157,8 +157,14 @@ export class MemoryGauge {
         return operation.puts.some(({ key }) => this.#isNewKey(key))
       case 'transaction':
         return [...operation.then, ...operation.otherwise].some((step) => this.#growsIndex(step))
-      default:
-        return operation.type === 'grantLease'
+      case 'grantLease':
+        return true
+      case 'delete':
+      case 'range':
+      case 'compact':
+      case 'revokeLease':
+      case 'rights':
+        return false
     }
   }
 

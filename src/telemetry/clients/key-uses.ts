@@ -47,16 +47,28 @@ export function usesOfWrite(operation: Operation, succeeded = true): KeyUses {
       if (steps.length > 0) return lazily(steps, stepUse)
       return lazily(operation.conditions, (condition) => rangeUse(condition, 'read', 0))
     }
-    default:
+    case 'compact':
+    case 'grantLease':
+    case 'revokeLease':
+    case 'rights':
       return []
   }
 }
 
 /** A nested transaction is represented by its first step. */
 function stepUse(step: Step): KeyUse | undefined {
-  if (step.type === 'put') return keyUse(step.key, 'write', step.value.length)
-  if (step.type === 'transaction') return step.then[0] && stepUse(step.then[0])
-  return rangeUse(step, step.type === 'delete' ? 'write' : 'read', 0)
+  switch (step.type) {
+    case 'put':
+      return keyUse(step.key, 'write', step.value.length)
+    case 'delete':
+      return rangeUse(step, 'write', 0)
+    case 'range':
+      return rangeUse(step, 'read', 0)
+    case 'transaction':
+      return step.then[0] && stepUse(step.then[0])
+    default:
+      return step satisfies never
+  }
 }
 
 function lazily<Item>(
