@@ -15,9 +15,7 @@ import { operationChecksum } from './operation-checksum.ts'
 import { quotaRefusal } from './quota-guard.ts'
 import { standbyRefusal } from './standby.ts'
 import { applyTokenChange, TOKEN_ACTIONS } from './access/tokens.ts'
-
-/** An operation that completes in a single event loop turn. */
-type ImmediateOperation = Parameters<Writes['apply']>[0]
+import { isImmediate, rulesOf } from './commands/table.ts'
 
 /** The state of the log and the cluster when an entry is applied. */
 export interface ApplyContext extends WriteContext {
@@ -156,7 +154,12 @@ export class Commands {
       const check = this.#sessions.checkSequence(command, context.clusterTimeMs, true)
       if (check.outcome !== 'apply') continue
       const isRepeat = keys.some((key) => changedKeys.has(key))
-      const outcome = this.#writes.apply(operation, isRepeat ? this.revision : before, context)
+      const outcome = rulesOf(operation).apply(
+        operation,
+        this.#writes,
+        isRepeat ? this.revision : before,
+        context,
+      )
       if ('code' in outcome) continue
       for (const key of keys) changedKeys.add(key)
       this.revision = Math.max(this.revision, outcome.revision)
@@ -197,7 +200,6 @@ export class Commands {
     { operation }: Command,
     context: ApplyContext,
   ): Outcome | ErrorDetail | LongWork<Outcome | ErrorDetail> {
-    if (isImmediate(operation)) return this.#writes.apply(operation, this.revision, context)
     if (operation.type === 'rights') {
       const next =
         context.featureLevel >= Level.SignedTokens && TOKEN_ACTIONS.has(operation.action)
@@ -206,8 +208,7 @@ export class Commands {
       if (!(next instanceof AccessControl)) return next
       return runStep(this.#replaceAccessControl(next))
     }
-    if (operation.type === 'transaction') return this.#writes.transact(operation, this.revision, context)
-    return this.#writes.revoke(operation, this.revision)
+    return rulesOf(operation).apply(operation, this.#writes, this.revision, context)
   }
 
   *#replaceAccessControl(next: AccessControl): LongWork<Outcome> {
@@ -220,9 +221,4 @@ export class Commands {
 
 function checksumToKeep(operation: Operation, { featureLevel }: ApplyContext): number | undefined {
   return featureLevel >= Level.WriteChecksums ? operationChecksum(operation) : undefined
-}
-
-function isImmediate(operation: Operation): operation is ImmediateOperation {
-  const { type } = operation
-  return type !== 'transaction' && type !== 'revokeLease' && type !== 'rights'
 }

@@ -2,7 +2,7 @@ import { type ErrorDetail, invalid } from '../wire/error-detail.ts'
 import type { IncrementOperation } from '../wire/operations.ts'
 import type { OutOfBounds } from '../wire/transaction.ts'
 import type { Step } from '../wire/types.ts'
-import type { KeySpace } from './key-space.ts'
+import type { KeyReader } from './key-space.ts'
 
 type PutStep = Extract<Step, { readonly type: 'put' }>
 type Integer = number | bigint
@@ -23,7 +23,7 @@ const MAX_NUMBER_LENGTH = 15
 const INTEGER = /^(?:0|-?[1-9]\d*)$/
 
 /** A transaction changes a key at most once, so its increments can be resolved before it runs. */
-export function resolveIncrement(keys: KeySpace, step: PutStep | IncrementOperation): ResolvedIncrement {
+export function resolveIncrement(keys: KeyReader, step: PutStep | IncrementOperation): ResolvedIncrement {
   const { key } = step
   const refuse = (problem: string): ErrorDetail =>
     invalid(`cannot add to ${JSON.stringify(Buffer.from(key).toString())}: ${problem}`)

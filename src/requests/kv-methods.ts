@@ -8,12 +8,11 @@ import { kvMethods } from '../wire/services.ts'
 import type { Command, CommandResult, KeyEntry, Operation, SessionChange } from '../wire/types.ts'
 import * as leases from '../wire/unary/leases.ts'
 import * as reads from '../wire/unary/reads.ts'
-import * as rights from '../wire/unary/access-control.ts'
 import * as sessions from '../wire/unary/sessions.ts'
-import * as writes from '../wire/unary/writes.ts'
 import type { MethodName } from './request-meter.ts'
 import type { Method } from './request.ts'
 import { concernsTokens, loggedTokenChange } from './tokens/changes.ts'
+import { type AnyCommand, byMethod, definitionOf } from '../wire/commands/table.ts'
 
 type Write = Omit<Method<Command, CommandResult>, 'path'>
 type Read = Omit<Method<ReadRequest, ReadResponse>, 'path'>
@@ -31,7 +30,7 @@ function resultOf({ encode, decode }: Response): Codec<CommandResult> {
   return { encode, decode: (bytes) => ({ ...RESULT_DEFAULTS, ...decode(bytes) }) }
 }
 
-function write<Body extends Command>(request: Codec<Body>, response: Response): Write {
+function write({ request, response }: AnyCommand): Write {
   return {
     kind: 'command',
     class: 'write',
@@ -64,6 +63,8 @@ function read(request: Codec<ReadRequest>, response: Codec<ReadResponse>): Read 
     execute: (pending, { store }) => store.read(pending),
   }
 }
+
+const WRITES = byMethod(write)
 
 const LATEST = { keys: [], consistency: 'linearizable', revision: 0 } as const
 const NO_ENTRIES = { revision: 0, entries: [] } as const
@@ -115,25 +116,18 @@ export const KV_METHODS = withPaths({
   GetMany: { ...read(reads.getManyRequest, reads.getManyResponse), mayBeLarge: true },
   Range: { ...read(reads.rangeRequest, { ...reads.rangeResponse, decode: encodedRead }), mayBeLarge: true },
   Times: read(reads.timesRequest, reads.getManyResponse),
-  Put: write(writes.putRequest, writes.putResponse),
-  PutMany: write(writes.putManyRequest, writes.putManyResponse),
-  Delete: write(writes.deleteRequest, writes.deleteResponse),
-  CompareAndSwap: write(writes.compareAndSwapRequest, writes.compareAndSwapResponse),
-  Increment: write(writes.incrementRequest, writes.incrementResponse),
-  Transaction: write(writes.transactionRequest, writes.transactionResponse),
+  ...WRITES,
   Compact: {
-    ...write(writes.compactRequest, writes.compactResponse),
+    ...WRITES.Compact,
     errorOf({ revision, succeeded }: CommandResult, { operation }: Command) {
       if (succeeded || operation.type !== 'compact') return undefined
       return refusalFor('FUTURE_REVISION', futureRevision(operation.revision, revision))
     },
   },
-  GrantLease: write(leases.grantLeaseRequest, leases.grantLeaseResponse),
-  RevokeLease: write(leases.revokeLeaseRequest, leases.revokeLeaseResponse),
   KeepLeaseAlive: { ...leaseRead(true), class: 'probe' } satisfies Read,
   LeaseTimeToLive: leaseRead(false),
   ChangeRights: {
-    ...write(rights.changeRightsRequest, rights.changeRightsResponse),
+    ...WRITES.ChangeRights,
     execute(request, { callers, clock, replica, store }) {
       const { body, bytes, caller, user } = request
       // A forwarded write no longer shows whether its caller was on a node's machine, which SetLimit checks.
@@ -178,22 +172,8 @@ function withPaths<Methods extends Partial<Record<keyof typeof kvMethods, object
   return Object.freeze(Object.fromEntries(named)) as ReturnType<typeof withPaths<Methods>>
 }
 
-const METHOD_BY_OPERATION: Readonly<Record<Operation['type'], Method<Command, CommandResult>>> =
-  Object.freeze({
-    put: KV_METHODS.Put,
-    putMany: KV_METHODS.PutMany,
-    delete: KV_METHODS.Delete,
-    cas: KV_METHODS.CompareAndSwap,
-    increment: KV_METHODS.Increment,
-    compact: KV_METHODS.Compact,
-    transaction: KV_METHODS.Transaction,
-    grantLease: KV_METHODS.GrantLease,
-    revokeLease: KV_METHODS.RevokeLease,
-    rights: KV_METHODS.ChangeRights,
-  })
-
-export function methodOfWrite({ type }: Operation): Method<Command, CommandResult> {
-  return METHOD_BY_OPERATION[type]
+export function methodOfWrite(operation: Operation): Method<Command, CommandResult> {
+  return operation.type === 'put' ? KV_METHODS.Put : KV_METHODS[definitionOf(operation).method]
 }
 
 export function methodOfRead({

@@ -1,12 +1,13 @@
 import { DurationHistogram } from '../clock.ts'
 import { GRPC_STATUS, type ErrorCode } from '../errors.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
+import { COMMANDS } from '../wire/commands/table.ts'
 
 /** The methods of `balsa.v1.Kv`. A request on an `Exchange` stream is counted as the equivalent unary call. */
 export const METHODS = Object.freeze([
-  ...(['Get', 'GetMany', 'Range', 'Put', 'PutMany', 'Delete', 'CompareAndSwap', 'Transaction'] as const),
-  ...(['Compact', 'GrantLease', 'RevokeLease', 'KeepLeaseAlive', 'LeaseTimeToLive'] as const),
-  ...(['OpenSession', 'CloseSession', 'Rights', 'ChangeRights', 'Increment', 'Times'] as const),
+  ...(['Get', 'GetMany', 'Range'] as const),
+  ...Object.values(COMMANDS).map(({ method }) => method),
+  ...(['KeepLeaseAlive', 'LeaseTimeToLive', 'OpenSession', 'CloseSession', 'Rights', 'Times'] as const),
 ])
 
 export type MethodName = (typeof METHODS)[number]

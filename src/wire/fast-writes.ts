@@ -4,43 +4,43 @@ import type { Term } from '../raft/types.ts'
 import { decodeCommand } from './command.ts'
 import { bytes, list, message, type MessageType, ownBytes, packed, uint, uintItem } from './codec.ts'
 import type { Writer } from './protobuf.ts'
+import { WriteVisitor } from './commands/definition.ts'
+import { definitionOf } from './commands/table.ts'
 
 /** The maximum size of a fast write. Votes carry every write that a node holds, so larger ones take the normal path. */
 export const MAX_FAST_BYTES = 64 * 1024
 
-/**
- * True if a write can be fast: its response is a plain acknowledgment. Other responses depend on the write's position
- * in the log.
- */
+/** See `CommandDefinition.mayBeFast`. */
 export function mayBeFast(operation: Operation): boolean {
-  switch (operation.type) {
-    case 'put':
-      return !(operation.previous || operation.ttlMs || operation.lease)
-    case 'delete':
-      return !operation.previous
-    case 'putMany':
-      return !operation.puts.some(({ lease }) => lease)
-    case 'cas':
-    case 'increment':
-    case 'compact':
-    case 'transaction':
-    case 'grantLease':
-    case 'revokeLease':
-    case 'rights':
-      return false
-  }
+  return definitionOf(operation).mayBeFast(operation)
 }
 
-/** True for an unconditional write of values. A session records the rejection of one by a quota, which makes it final. */
-export function isPlainPut({ type }: Operation): boolean {
-  return type === 'put' || type === 'putMany'
+/** See `CommandDefinition.isPlainPut`. */
+export function isPlainPut(operation: Operation): boolean {
+  return definitionOf(operation).isPlainPut
 }
 
 /** Returns the keys that a write changes, as latin1 strings. Undefined if it cannot be a fast write. */
 export function fastKeys(operation: Operation): string[] | undefined {
   if (!mayBeFast(operation)) return undefined
-  if (operation.type === 'putMany') return operation.puts.map(({ key }) => keyString(key))
-  return 'key' in operation ? [keyString(operation.key)] : undefined
+  if (operation.type === 'put') return [keyString(operation.key)]
+  const changed = new ChangedKeys()
+  definitionOf(operation).visit(operation, changed)
+  return changed.keys
+}
+
+class ChangedKeys extends WriteVisitor {
+  readonly keys: string[] = []
+
+  put(key: Uint8Array): void {
+    this.keys.push(keyString(key))
+  }
+
+  delete(key: Uint8Array): void {
+    this.keys.push(keyString(key))
+  }
+
+  grantLease(): void {}
 }
 
 /** A write that a node holds for its leader, outside of the log. */

@@ -8,7 +8,7 @@
  * command.
  *
  * A new field in a command needs a level too, because older nodes would ignore it and diverge. Each field's level is
- * in operations.ts.
+ * in commands/ or operations.ts.
  */
 export const Level = Object.freeze({
   /** The level of nodes that do not report one. Every log starts at it. */

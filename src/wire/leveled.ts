@@ -18,7 +18,7 @@ export type LeveledFields<T> = {
 type Leveled<Description, V> = Description & { readonly levelOf: (value: V) => number }
 
 /** The members of a oneof by type, each as `[number, type, level]`, plus a property name as in `OneOf`. */
-type Members<V extends { readonly type: string }> = { readonly [M in V as M['type']]: Member<M> }
+export type Members<V extends { readonly type: string }> = { readonly [M in V as M['type']]: Member<M> }
 
 type Member<M> =
   | readonly [number, FieldType<M>, Level]

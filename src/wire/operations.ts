@@ -1,13 +1,12 @@
-// The write operations: each operation's type, next to the table of its fields. The log encoding, the unary request
-// and the feature level are derived from the table, which the compiler checks against the type. The types are not
-// inferred from the tables, because TypeScript 5.4 could not read the declarations of inferred byte arrays.
+// Transactions, and the parts that their steps share with commands: each type, next to the table of its fields. The
+// encoding and the feature level are derived from the table, which the compiler checks against the type. The types are
+// not inferred from the tables, because TypeScript 5.4 could not read the declarations of inferred byte arrays.
 import {
   bool,
   bytes,
   converted,
   type FieldType,
   list,
-  mapped,
   messageOf,
   type MessageType,
   optional,
@@ -16,25 +15,12 @@ import {
   unlessZero,
 } from './codec.ts'
 import { Level } from './feature-level.ts'
-import { type LeaseOwner, leaseOwner, leaseId } from './leases.ts'
+import { leaseId } from './leases.ts'
 import { leveled, leveledEnum, type LeveledFields, leveledOneOf, withLevels } from './leveled.ts'
 import { WireError } from './protobuf.ts'
 import { type KeyRange, RANGE_QUERY, type RangeQuery } from './range.ts'
-import { ACCESS_CHANGE, type AccessChange } from './access-control.ts'
 
-const { First, Rights, EtcdRules, Counters, Bounds } = Level
-
-export type Operation =
-  | PutOperation
-  | DeleteOperation
-  | CasOperation
-  | IncrementOperation
-  | PutManyOperation
-  | CompactOperation
-  | TransactionOperation
-  | GrantLeaseOperation
-  | RevokeLeaseOperation
-  | AccessControlOperation
+const { First, EtcdRules, Counters, Bounds } = Level
 
 // ---- keys ----
 
@@ -46,89 +32,10 @@ export interface Put {
   readonly lease?: bigint | undefined
 }
 
-const PAIR: LeveledFields<Put> = {
+export const PAIR: LeveledFields<Put> = {
   key: [1, bytes, First],
   value: [2, bytes, First],
   lease: [3, unlessZero(leaseId), First],
-}
-
-interface PutOperation extends Put {
-  readonly type: 'put'
-  /** Return the entry that the write replaced. */
-  readonly previous?: boolean | undefined
-  /** If nonzero, the key gets its own new lease with this TTL. */
-  readonly ttlMs?: number | undefined
-}
-
-export const PUT: LeveledFields<PutOperation> = {
-  type: 'put',
-  ...PAIR,
-  previous: [4, bool, First],
-  ttlMs: [5, unlessZero(uint), First],
-}
-
-interface PutManyOperation {
-  readonly type: 'putMany'
-  readonly puts: readonly Put[]
-}
-
-export const pair: MessageType<Put> = leveled<Put>(PAIR)
-
-export const PUT_MANY: LeveledFields<PutManyOperation> = {
-  type: 'putMany',
-  puts: [1, list(pair, 'pairs'), First],
-}
-
-interface DeleteOperation {
-  readonly type: 'delete'
-  readonly key: Uint8Array
-  readonly previous?: boolean | undefined
-}
-
-export const DELETE: LeveledFields<DeleteOperation> = {
-  type: 'delete',
-  key: [1, bytes, First],
-  previous: [2, bool, First],
-}
-
-/** The condition of a compare-and-swap. */
-export type Expectation =
-  | { readonly type: 'value'; readonly value: Uint8Array }
-  | { readonly type: 'modRevision'; readonly modRevision: number }
-  | { readonly type: 'absent' }
-
-interface CasOperation {
-  readonly type: 'cas'
-  readonly key: Uint8Array
-  readonly expected: Expectation
-  readonly newValue: Uint8Array
-  readonly lease?: bigint | undefined
-  readonly previous?: boolean | undefined
-}
-
-const absence = mapped<boolean, { readonly type: 'absent' }>(
-  bool,
-  () => true,
-  (absent) => {
-    if (!absent) throw new WireError('the condition "absent" must be true')
-    return { type: 'absent' }
-  },
-)
-
-export const CAS: LeveledFields<CasOperation> = {
-  type: 'cas',
-  key: [1, bytes, First],
-  expected: leveledOneOf<Expectation>(
-    {
-      value: [2, bytes, First, 'value'],
-      modRevision: [3, uint, First, 'modRevision'],
-      absent: [4, absence, First],
-    },
-    { needed: 'a compare-and-swap has no condition' },
-  ),
-  newValue: [5, bytes, First],
-  lease: [6, unlessZero(leaseId), First],
-  previous: [7, bool, First],
 }
 
 /**
@@ -179,7 +86,7 @@ const unaryOnly: FieldType<undefined> = Object.freeze({
   },
 })
 
-const increment: MessageType<IncrementOperation> = converted(
+export const incrementOperation: MessageType<IncrementOperation> = converted(
   leveled<IncrementOperation & Partial<Record<'amount' | 'minSum' | 'maxSum', undefined>>>({
     ...INCREMENT,
     amount: [7, unaryOnly, First],
@@ -197,48 +104,6 @@ const increment: MessageType<IncrementOperation> = converted(
     max,
   }),
 )
-
-/** Discards the history before a revision. */
-interface CompactOperation {
-  readonly type: 'compact'
-  readonly revision: number
-}
-
-export const COMPACT: LeveledFields<CompactOperation> = { type: 'compact', revision: [1, uint, First] }
-
-// ---- leases and users ----
-
-interface GrantLeaseOperation {
-  readonly type: 'grantLease'
-  /** 0n: the store chooses an id. */
-  readonly lease: bigint
-  readonly ttlMs: number
-  readonly owner?: LeaseOwner | undefined
-}
-
-export const GRANT_LEASE: LeveledFields<GrantLeaseOperation> = {
-  type: 'grantLease',
-  lease: [1, leaseId, First],
-  ttlMs: [2, uint, First],
-  // Only for display, so a node that skips it does not diverge, and locks work during an upgrade.
-  owner: [3, optional(leaseOwner), First],
-}
-
-/** Revokes a lease and deletes its keys. */
-interface RevokeLeaseOperation {
-  readonly type: 'revokeLease'
-  readonly lease: bigint
-}
-
-export const REVOKE_LEASE: LeveledFields<RevokeLeaseOperation> = {
-  type: 'revokeLease',
-  lease: [1, leaseId, First],
-}
-
-/** Changes users and roles. */
-interface AccessControlOperation extends AccessChange {
-  readonly type: 'rights'
-}
 
 // ---- transactions ----
 
@@ -470,7 +335,7 @@ export function transactionWith(
   return depthLimited(leveled<Transaction>(fields))
 }
 
-export const transaction: MessageType<Transaction> = transactionWith(conditionWith({}), increment)
+export const transaction: MessageType<Transaction> = transactionWith(conditionWith({}), incrementOperation)
 
 /** The maximum nesting depth of transactions. */
 export const MAX_NESTING_DEPTH = 8
@@ -491,67 +356,3 @@ function depthLimited<T extends Transaction>(type: MessageType<T>): MessageType<
   }
   return { ...type, ...messageOf({ ...type, readFrom }) }
 }
-
-interface TransactionOperation extends Transaction {
-  readonly type: 'transaction'
-  /** The transaction is refused if its response could be larger. */
-  readonly maxAnswerBytes: number
-  /** See `Transactions`. */
-  readonly etcdRules?: boolean | undefined
-}
-
-/** The encoded form of the operation, with the transaction as a nested message. */
-export interface EncodedTransaction extends Omit<TransactionOperation, 'type' | keyof Transaction> {
-  readonly transaction: Transaction | undefined
-}
-
-/** TransactionRequest has the same field numbers, with its header in field 3. */
-export const ENCODED_TRANSACTION: LeveledFields<EncodedTransaction> = {
-  transaction: [1, optional(transaction, 'a transaction'), First],
-  maxAnswerBytes: [2, uint, First],
-  etcdRules: [4, unlessZero(bool), EtcdRules],
-}
-
-/** Converts the operation to its encoded form. */
-export function encodedTransaction(operation: TransactionOperation): EncodedTransaction {
-  const { maxAnswerBytes, etcdRules } = operation
-  return { transaction: operation, maxAnswerBytes, etcdRules }
-}
-
-/** The inverse of `encodedTransaction`. */
-export function transactionOperation({
-  transaction = NO_STEPS,
-  maxAnswerBytes,
-  etcdRules,
-}: EncodedTransaction): TransactionOperation {
-  const { conditions, then, otherwise } = transaction
-  return etcdRules
-    ? { type: 'transaction', conditions, then, otherwise, maxAnswerBytes, etcdRules }
-    : { type: 'transaction', conditions, then, otherwise, maxAnswerBytes }
-}
-
-// ---- all operations ----
-
-/** The operation of a command, with the field numbers of Command in kv.proto. */
-export const OPERATION = leveledOneOf<Operation>(
-  {
-    put: [4, leveled<PutOperation>(PUT), First],
-    delete: [5, leveled<DeleteOperation>(DELETE), First],
-    cas: [6, leveled<CasOperation>(CAS), First],
-    putMany: [7, leveled<PutManyOperation>(PUT_MANY), First],
-    compact: [8, leveled<CompactOperation>(COMPACT), First],
-    transaction: [
-      9,
-      converted(leveled<EncodedTransaction>(ENCODED_TRANSACTION), encodedTransaction, transactionOperation),
-      First,
-    ],
-    grantLease: [10, leveled<GrantLeaseOperation>(GRANT_LEASE), First],
-    revokeLease: [11, leveled<RevokeLeaseOperation>(REVOKE_LEASE), First],
-    rights: [12, leveled<AccessControlOperation>({ type: 'rights', ...ACCESS_CHANGE }), Rights],
-    increment: [13, increment, Counters],
-  },
-  { once: 'an operation', needed: 'a command has a missing or unknown operation' },
-)
-
-/** Returns the feature level that a cluster needs for an operation. Check the nesting of a transaction first. */
-export const featureLevelOf: (operation: Operation) => number = OPERATION.levelOf

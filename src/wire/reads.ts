@@ -35,8 +35,8 @@ import {
 } from './protobuf.ts'
 import { rangeQuery, type RangeQuery, type ReadExtras } from './range.ts'
 import { type AccessTable, accessTable } from './access-control.ts'
-import type { KeyEntry } from './types.ts'
 import { type TimesQuery, timesQuery, type TimesResult, timesResult } from './times.ts'
+import type { KeyEntry } from './results.ts'
 
 /** How a read is served: confirmed by a majority, from any one node's state, or under the leader's lease. */
 export type Consistency = 'linearizable' | 'stale' | 'lease'

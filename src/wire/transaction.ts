@@ -16,8 +16,9 @@ import {
 import { type ErrorDetail, invalid } from './error-detail.ts'
 import type { KeyRange } from './range.ts'
 import { keyEntry, type ReadResponse, readResult, type ReadResult } from './reads.ts'
-import type { CommandResult, Encodable, KeyEntry, Step, Transaction } from './types.ts'
 import { partitionPoint } from '../binary-search.ts'
+import type { Step, Transaction } from './operations.ts'
+import type { CommandResult, Encodable, KeyEntry } from './results.ts'
 
 export { MAX_NESTING_DEPTH, NESTED_TOO_DEEPLY, transaction } from './operations.ts'
 

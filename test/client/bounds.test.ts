@@ -7,7 +7,7 @@ import type { IncrementOperation } from '../../src/wire/operations.ts'
 import { kvMethods } from '../../src/wire/services.ts'
 import { outOfBoundsIn } from '../../src/wire/transaction.ts'
 import { commandOf, NO_SESSION } from '../../src/wire/unary/header.ts'
-import { incrementRequest, incrementResponse } from '../../src/wire/unary/writes.ts'
+import { incrementRequest, incrementResponse } from '../../src/wire/commands/increment.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 
 const MAX_INT64 = 2n ** 63n - 1n

@@ -14,7 +14,7 @@ import { MAX_TOKEN_SECONDS } from '../../src/api/balsa/token-service.ts'
 import { MAX_FAST_BYTES } from '../../src/wire/fast-writes.ts'
 import { MAX_REQUEST_ITEMS } from '../../src/wire/reads.ts'
 import { MAX_NESTING_DEPTH } from '../../src/wire/transaction.ts'
-import { DEFAULT_MAX_RESPONSE_BYTES } from '../../src/wire/unary/writes.ts'
+import { DEFAULT_MAX_RESPONSE_BYTES } from '../../src/wire/commands/transaction.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 

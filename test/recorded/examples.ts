@@ -39,10 +39,18 @@ import * as leases from '../../src/wire/unary/leases.ts'
 import * as reads from '../../src/wire/unary/reads.ts'
 import { issueTokenRequest, issueTokenResponse } from '../../src/wire/unary/access-control.ts'
 import * as sessions from '../../src/wire/unary/sessions.ts'
-import * as writes from '../../src/wire/unary/writes.ts'
 import { clusterMethods } from '../../src/wire/proto.ts'
 import { watchRequest, watchResponse } from '../../src/wire/watch.ts'
 import { NO_ARCHIVE_OR_STANDBY } from '../../src/wire/archive-and-standby.ts'
+import { compareAndSwapRequest, compareAndSwapResponse } from '../../src/wire/commands/cas.ts'
+import { compactRequest, compactResponse } from '../../src/wire/commands/compact.ts'
+import { deleteRequest, deleteResponse } from '../../src/wire/commands/delete.ts'
+import { grantLeaseRequest, grantLeaseResponse } from '../../src/wire/commands/grant-lease.ts'
+import { incrementRequest } from '../../src/wire/commands/increment.ts'
+import { putManyRequest, putManyResponse } from '../../src/wire/commands/put-many.ts'
+import { putRequest, putResponse } from '../../src/wire/commands/put.ts'
+import { revokeLeaseRequest, revokeLeaseResponse } from '../../src/wire/commands/revoke-lease.ts'
+import { transactionRequest, transactionResponse } from '../../src/wire/commands/transaction.ts'
 
 const { Backup, StateDigests } = clusterMethods()
 
@@ -392,13 +400,13 @@ export const EXAMPLES: readonly Example[] = [
     entries: [entry],
     rest: { more: true, count: 5 },
   }),
-  example('Put', writes.putRequest, commandOf('put')),
-  example('Put, answer', writes.putResponse, { revision: 300, current: entry }),
-  example('PutMany', writes.putManyRequest, commandOf('putMany')),
-  example('PutMany, answer', writes.putManyResponse, { revision: 300 }),
-  example('Delete', writes.deleteRequest, commandOf('delete')),
-  example('Delete, answer', writes.deleteResponse, { revision: 300, succeeded: true, current: entry }),
-  example('Increment', writes.incrementRequest, {
+  example('Put', putRequest, commandOf('put')),
+  example('Put, answer', putResponse, { revision: 300, current: entry }),
+  example('PutMany', putManyRequest, commandOf('putMany')),
+  example('PutMany, answer', putManyResponse, { revision: 300 }),
+  example('Delete', deleteRequest, commandOf('delete')),
+  example('Delete, answer', deleteResponse, { revision: 300, succeeded: true, current: entry }),
+  example('Increment', incrementRequest, {
     session: 1,
     sequence: 2,
     firstUnacked: 2,
@@ -410,20 +418,20 @@ export const EXAMPLES: readonly Example[] = [
       increment: 'double',
     },
   }),
-  example('CompareAndSwap', writes.compareAndSwapRequest, commandOf('cas')),
-  example('CompareAndSwap, answer', writes.compareAndSwapResponse, {
+  example('CompareAndSwap', compareAndSwapRequest, commandOf('cas')),
+  example('CompareAndSwap, answer', compareAndSwapResponse, {
     revision: 300,
     succeeded: true,
     current: entry,
   }),
-  example('Transaction', writes.transactionRequest, commandOf('transaction')),
-  example('Transaction, answer', writes.transactionResponse, { revision: 300, succeeded: true, results }),
-  example('Compact', writes.compactRequest, commandOf('compact')),
-  example('Compact, answer', writes.compactResponse, { revision: 300 }),
-  example('GrantLease', leases.grantLeaseRequest, commandOf('grantLease')),
-  example('GrantLease, answer', leases.grantLeaseResponse, { lease: 7n }),
-  example('RevokeLease', leases.revokeLeaseRequest, commandOf('revokeLease')),
-  example('RevokeLease, answer', leases.revokeLeaseResponse, { revision: 300, succeeded: true }),
+  example('Transaction', transactionRequest, commandOf('transaction')),
+  example('Transaction, answer', transactionResponse, { revision: 300, succeeded: true, results }),
+  example('Compact', compactRequest, commandOf('compact')),
+  example('Compact, answer', compactResponse, { revision: 300 }),
+  example('GrantLease', grantLeaseRequest, commandOf('grantLease')),
+  example('GrantLease, answer', grantLeaseResponse, { lease: 7n }),
+  example('RevokeLease', revokeLeaseRequest, commandOf('revokeLease')),
+  example('RevokeLease, answer', revokeLeaseResponse, { revision: 300, succeeded: true }),
   example('KeepLeaseAlive', leases.leasesRequest, { leases: [7n], renew: true, keys: true }),
   example('KeepLeaseAlive, answer', leases.leasesResponse, {
     leases: [{ ttlMs: 1000, leftMs: 500, keys: [key] }],

@@ -4,9 +4,9 @@ import type { RunningNode } from '../../src/server/node.ts'
 import { kvMethods, type BytesMethod } from '../../src/wire/services.ts'
 import type { Codec } from '../../src/wire/codec.ts'
 import { NO_SESSION } from '../../src/wire/unary/header.ts'
-import { grantLeaseRequest, grantLeaseResponse } from '../../src/wire/unary/leases.ts'
 import { openSessionRequest, openSessionResponse } from '../../src/wire/unary/sessions.ts'
-import { putRequest, putResponse } from '../../src/wire/unary/writes.ts'
+import { grantLeaseRequest, grantLeaseResponse } from '../../src/wire/commands/grant-lease.ts'
+import { putRequest, putResponse } from '../../src/wire/commands/put.ts'
 import { peersOf, startMember } from '../support/live-cluster.ts'
 
 const DAY_MS = 24 * 60 * 60 * 1000

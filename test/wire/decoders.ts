@@ -30,7 +30,6 @@ import { decodePeerFrame } from '../../src/wire/message.ts'
 import { WireError } from '../../src/wire/protobuf.ts'
 import { accessChange, accessTable } from '../../src/wire/access-control.ts'
 import { decodeSnapshotFrame } from '../../src/wire/snapshot-frame.ts'
-import { changeRightsRequest, changeRightsResponse } from '../../src/wire/unary/access-control.ts'
 import { closeSessionResponse } from '../../src/wire/unary/sessions.ts'
 import { EXAMPLES } from '../recorded/examples.ts'
 import { leaseListRequest, leaseListResponse, locksRequest, locksResponse } from '../../src/wire/locks.ts'
@@ -49,6 +48,7 @@ import { statusRequest } from '../../src/wire/cluster.ts'
 import { logLevelRequest, logLevelResponse } from '../../src/wire/log-level.ts'
 import { jobHandle } from '../../src/wire/unary/locks.ts'
 import { ping } from '../../src/wire/ping.ts'
+import { changeRightsRequest, changeRightsResponse } from '../../src/wire/commands/rights.ts'
 
 type Bytes = Uint8Array
 type ErrorClass = abstract new (...args: never[]) => Error

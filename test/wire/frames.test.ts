@@ -12,7 +12,7 @@ import { decodePeerFrame } from '../../src/wire/message.ts'
 import { MAX_ITEMS, WireError } from '../../src/wire/protobuf.ts'
 import { MAX_REQUEST_ITEMS } from '../../src/wire/reads.ts'
 import { getManyRequest } from '../../src/wire/unary/reads.ts'
-import { putManyRequest } from '../../src/wire/unary/writes.ts'
+import { putManyRequest } from '../../src/wire/commands/put-many.ts'
 import { normal, oracleOf } from './oracle.ts'
 
 const put = encodeCommand({

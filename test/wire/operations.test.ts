@@ -6,7 +6,6 @@ import {
   featureLevelOfArchiveOrStandby,
   type ArchiveOrStandbyChange,
 } from '../../src/wire/archive-and-standby.ts'
-import { featureLevelOf } from '../../src/wire/operations.ts'
 import { loadProtos } from '../../src/wire/proto.ts'
 import { NO_BYTES, Writer } from '../../src/wire/protobuf.ts'
 import {
@@ -16,9 +15,17 @@ import {
   type Step,
   type Transaction,
 } from '../../src/wire/types.ts'
-import { grantLeaseRequest, revokeLeaseRequest } from '../../src/wire/unary/leases.ts'
-import { changeRightsRequest } from '../../src/wire/unary/access-control.ts'
-import * as writes from '../../src/wire/unary/writes.ts'
+import { compareAndSwapRequest } from '../../src/wire/commands/cas.ts'
+import { compactRequest } from '../../src/wire/commands/compact.ts'
+import { deleteRequest } from '../../src/wire/commands/delete.ts'
+import { grantLeaseRequest } from '../../src/wire/commands/grant-lease.ts'
+import { incrementRequest } from '../../src/wire/commands/increment.ts'
+import { putManyRequest } from '../../src/wire/commands/put-many.ts'
+import { putRequest } from '../../src/wire/commands/put.ts'
+import { revokeLeaseRequest } from '../../src/wire/commands/revoke-lease.ts'
+import { changeRightsRequest } from '../../src/wire/commands/rights.ts'
+import { featureLevelOf } from '../../src/wire/commands/table.ts'
+import { transactionRequest } from '../../src/wire/commands/transaction.ts'
 
 const key = Buffer.from('k')
 
@@ -196,13 +203,13 @@ function* samples(message: string, outer: readonly string[] = []): Iterable<Samp
 describe('the descriptions of operations have the same fields as kv.proto', () => {
   const codecs: Record<string, { decode(bytes: Uint8Array): unknown; encode(value: never): Uint8Array }> = {
     Command: { decode: decodeCommand, encode: encodeCommand },
-    PutRequest: writes.putRequest,
-    PutManyRequest: writes.putManyRequest,
-    DeleteRequest: writes.deleteRequest,
-    IncrementRequest: writes.incrementRequest,
-    CompareAndSwapRequest: writes.compareAndSwapRequest,
-    TransactionRequest: writes.transactionRequest,
-    CompactRequest: writes.compactRequest,
+    PutRequest: putRequest,
+    PutManyRequest: putManyRequest,
+    DeleteRequest: deleteRequest,
+    IncrementRequest: incrementRequest,
+    CompareAndSwapRequest: compareAndSwapRequest,
+    TransactionRequest: transactionRequest,
+    CompactRequest: compactRequest,
     GrantLeaseRequest: grantLeaseRequest,
     RevokeLeaseRequest: revokeLeaseRequest,
     RightsChange: changeRightsRequest,

@@ -19,28 +19,16 @@ import {
   openSessionRequest,
   openSessionResponse,
 } from '../../src/wire/unary/sessions.ts'
-import {
-  compareAndSwapRequest,
-  compareAndSwapResponse,
-  compactRequest,
-  compactResponse,
-  deleteRequest,
-  deleteResponse,
-  putManyRequest,
-  putManyResponse,
-  putRequest,
-  putResponse,
-  transactionRequest,
-} from '../../src/wire/unary/writes.ts'
 import { issueTokenRequest, issueTokenResponse } from '../../src/wire/unary/access-control.ts'
-import {
-  grantLeaseRequest,
-  grantLeaseResponse,
-  leasesRequest,
-  leasesResponse,
-  revokeLeaseRequest,
-  revokeLeaseResponse,
-} from '../../src/wire/unary/leases.ts'
+import { leasesRequest, leasesResponse } from '../../src/wire/unary/leases.ts'
+import { compareAndSwapRequest, compareAndSwapResponse } from '../../src/wire/commands/cas.ts'
+import { compactRequest, compactResponse } from '../../src/wire/commands/compact.ts'
+import { deleteRequest, deleteResponse } from '../../src/wire/commands/delete.ts'
+import { grantLeaseRequest, grantLeaseResponse } from '../../src/wire/commands/grant-lease.ts'
+import { putManyRequest, putManyResponse } from '../../src/wire/commands/put-many.ts'
+import { putRequest, putResponse } from '../../src/wire/commands/put.ts'
+import { revokeLeaseRequest, revokeLeaseResponse } from '../../src/wire/commands/revoke-lease.ts'
+import { transactionRequest } from '../../src/wire/commands/transaction.ts'
 import { bytes, testContract, normal, oracleOf, text, uint } from './oracle.ts'
 import {
   commandOf,

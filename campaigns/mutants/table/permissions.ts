@@ -7,9 +7,9 @@ export const PERMISSIONS: readonly Mutant[] = [
     mistake: 'A transaction needs no permissions for its else branch',
     edits: [
       {
-        file: 'src/kv/access/permissions.ts',
-        find: `  for (const step of [...then, ...otherwise]) add(step)\n`,
-        replace: `  for (const step of otherwise.length > 0 ? then : [...then]) add(step)\n`,
+        file: 'src/wire/commands/transaction.ts',
+        find: `      for (const inner of step.otherwise) visitStep(inner, visitor, etcdRules)\n`,
+        replace: ``,
       },
     ],
     caughtBy: tests('api/balsa/access-control.slow'),

@@ -44,7 +44,7 @@ export const SESSIONS: readonly Mutant[] = [
     mistake: 'A put of another value with the same sequence number is taken for a retry',
     edits: [
       {
-        file: 'src/kv/operation-checksum.ts',
+        file: 'src/kv/commands/checksum.ts',
         find: `addBytes(addBytes(sum, key), value)`,
         replace: `addBytes(addBytes(sum, key), value.subarray(0, 0))`,
       },

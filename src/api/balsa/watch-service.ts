@@ -1,4 +1,3 @@
-import { rangeProblem, type RequestLimits } from '../../replica/store.ts'
 import type { IncomingListener, IncomingStream, StreamHandler } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
 import type { WatchOutput } from '../../watch/budget.ts'
@@ -11,6 +10,7 @@ import { type WatchRequest, watchRequest, watchResponse } from '../../wire/watch
 import type { CallGuard, CallGuards } from '../../requests/call-guard.ts'
 import type { Admission } from '../../requests/admission.ts'
 import { internalStatus } from '../../rpc/grpc-errors.ts'
+import { type RequestLimits, rangeProblem } from '../../kv/commands/request-limits.ts'
 
 export interface WatchHandlerDeps {
   readonly watches: Watches

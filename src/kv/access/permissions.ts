@@ -1,6 +1,8 @@
 import { type KeyRange, keyAfter } from '../../wire/range.ts'
-import type { Step, Transaction, Operation } from '../../wire/types.ts'
+import type { Operation } from '../../wire/types.ts'
 import type { CallerIdentity } from './identity.ts'
+import type { KeyVisitor } from '../../wire/commands/definition.ts'
+import { definitionOf } from '../../wire/commands/table.ts'
 
 /** The permissions that a request requires. */
 export interface RequiredPermissions {
@@ -45,32 +47,58 @@ export function permissionsForWrite(
   keysOf: (lease: bigint) => readonly Uint8Array[],
   otherUsersKeys: (lease: bigint) => readonly Uint8Array[] = () => [],
 ): RequiredPermissions {
-  switch (operation.type) {
-    case 'put':
-    case 'delete': {
-      const range = [rangeOf(operation.key)]
-      return { read: operation.previous ? range : [], write: range }
-    }
-    case 'increment':
-    case 'cas': {
-      const range = [rangeOf(operation.key)]
-      return { read: range, write: range }
-    }
-    case 'putMany':
-      return { read: [], write: operation.puts.map(({ key }) => rangeOf(key)) }
-    case 'transaction': {
-      const leases = new Set<bigint>()
-      const { read, write } = permissionsForTransaction(operation, leases)
-      if (operation.etcdRules) for (const lease of leases) write.push(...otherUsersKeys(lease).map(rangeOf))
-      return { read, write }
-    }
-    case 'grantLease':
-      return ANY_USER
-    case 'revokeLease':
-      return { read: [], write: keysOf(operation.lease).map(rangeOf) }
-    case 'compact':
-    case 'rights':
-      return ADMIN_ONLY
+  // The most frequent write needs no visitor.
+  if (operation.type === 'put' && !operation.previous) return { read: [], write: [rangeOf(operation.key)] }
+  const { adminOnly, visit } = definitionOf(operation)
+  if (adminOnly) return ADMIN_ONLY
+  const ranges = new RequiredRanges(keysOf)
+  visit(operation, ranges)
+  const { reads, writes, sharedLeases } = ranges
+  if (sharedLeases !== undefined)
+    for (const lease of sharedLeases) writes.push(...otherUsersKeys(lease).map(rangeOf))
+  return { read: reads, write: writes }
+}
+
+class RequiredRanges implements KeyVisitor {
+  readonly reads: KeyRange[] = []
+  readonly writes: KeyRange[] = []
+  /** Once each, because a lease may have very many keys to check. */
+  sharedLeases: Set<bigint> | undefined
+  readonly #keysOf: (lease: bigint) => readonly Uint8Array[]
+
+  constructor(keysOf: (lease: bigint) => readonly Uint8Array[]) {
+    this.#keysOf = keysOf
+  }
+
+  read(key: Uint8Array): void {
+    this.reads.push(rangeOf(key))
+  }
+
+  readRange(range: KeyRange): void {
+    this.reads.push(range)
+  }
+
+  put(key: Uint8Array): void {
+    this.writes.push(rangeOf(key))
+  }
+
+  delete(key: Uint8Array): void {
+    this.writes.push(rangeOf(key))
+  }
+
+  deleteRange(range: KeyRange): void {
+    this.writes.push(range)
+  }
+
+  grantLease(): void {}
+
+  revokeLease(lease: bigint): void {
+    for (const key of this.#keysOf(lease)) this.delete(key)
+  }
+
+  shareLease(lease: bigint): void {
+    this.sharedLeases ??= new Set()
+    this.sharedLeases.add(lease)
   }
 }
 
@@ -89,33 +117,4 @@ export function permissionsForRead({ keys, range, rights, own }: ReadTarget): Re
   if (rights) return own ? ANY_USER : ADMIN_ONLY
   if (range !== undefined) return { read: [range], write: [] }
   return { read: keys.map(rangeOf), write: [] }
-}
-
-/**
- * Both branches of a transaction count, because the branch taken reveals what its conditions read.
- *
- * @param leases collects the leases that keys are attached to, once each, because a lease may have very many keys to
- *   check
- */
-function permissionsForTransaction(
-  { conditions, then, otherwise }: Transaction,
-  leases: Set<bigint>,
-): { read: KeyRange[]; write: KeyRange[] } {
-  const read: KeyRange[] = [...conditions]
-  const write: KeyRange[] = []
-  const add = (step: Step): void => {
-    if (step.type === 'transaction') {
-      const inner = permissionsForTransaction(step, leases)
-      read.push(...inner.read)
-      write.push(...inner.write)
-    } else if (step.type === 'range') read.push(step)
-    else {
-      const range = step.type === 'put' ? rangeOf(step.key) : step
-      write.push(range)
-      if (step.type === 'put' && step.lease) leases.add(step.lease)
-      if (step.previous || (step.type === 'put' && step.increment !== undefined)) read.push(range)
-    }
-  }
-  for (const step of [...then, ...otherwise]) add(step)
-  return { read, write }
 }

@@ -6,8 +6,8 @@ import type { Operation, StateMachine, IndexUsage } from '../../kv/types.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { MIB } from '../../units.ts'
 import type { ErrorDetail } from '../../wire/error-detail.ts'
-import type { Step } from '../../wire/types.ts'
 import { lowMemory } from '../refusals.ts'
+import { growsIndex } from '../../kv/commands/admission.ts'
 
 /** The fraction of the budget at which the node warns. */
 const WARNING_RATIO = 0.8
@@ -146,26 +146,8 @@ export class MemoryGauge {
     return isSafe ? undefined : lowMemory(node, limitBytes, this.#isFull)
   }
 
-  /** True if an operation may add a key or a lease. Both branches of a transaction count. */
-  #growsIndex(operation: Operation | Step): boolean {
-    switch (operation.type) {
-      case 'put':
-      case 'cas':
-      case 'increment':
-        return this.#isNewKey(operation.key)
-      case 'putMany':
-        return operation.puts.some(({ key }) => this.#isNewKey(key))
-      case 'transaction':
-        return [...operation.then, ...operation.otherwise].some((step) => this.#growsIndex(step))
-      case 'grantLease':
-        return true
-      case 'delete':
-      case 'range':
-      case 'compact':
-      case 'revokeLease':
-      case 'rights':
-        return false
-    }
+  #growsIndex(operation: Operation): boolean {
+    return growsIndex(operation, (key) => this.#isNewKey(key))
   }
 
   /** Uses only the index, because `get` would read the value from disk. */

@@ -1,7 +1,9 @@
-import type { Operation, Step } from '../../wire/operations.ts'
+import type { Step } from '../../wire/operations.ts'
 import { isSingleKey, type KeyRange } from '../../wire/range.ts'
 import { EncodedEntries, type ReadRequest, type ReadResponse } from '../../wire/reads.ts'
 import type { Access } from './sketch.ts'
+import type { KeyVisitor } from '../../wire/commands/definition.ts'
+import { type Operation, definitionOf } from '../../wire/commands/table.ts'
 
 /** Longer keys and prefixes are truncated. */
 export const MAX_KEY_BYTES = 256
@@ -32,27 +34,47 @@ export function usesOfRead({ keys, range }: ReadRequest, response?: ReadResponse
 
 /** @param succeeded false if the conditions of a transaction did not hold */
 export function usesOfWrite(operation: Operation, succeeded = true): KeyUses {
-  switch (operation.type) {
-    case 'put':
-    case 'increment':
-      return [keyUse(operation.key, 'write', operation.value.length)]
-    case 'delete':
-      return [keyUse(operation.key, 'write')]
-    case 'cas':
-      return [keyUse(operation.key, 'write', operation.newValue.length)]
-    case 'putMany':
-      return lazily(operation.puts, ({ key, value }) => keyUse(key, 'write', value.length))
-    case 'transaction': {
-      const steps = succeeded ? operation.then : operation.otherwise
-      if (steps.length > 0) return lazily(steps, stepUse)
-      return lazily(operation.conditions, (condition) => rangeUse(condition, 'read', 0))
-    }
-    case 'compact':
-    case 'grantLease':
-    case 'revokeLease':
-    case 'rights':
-      return []
+  // These two may have thousands of keys, and only one branch of a transaction runs.
+  if (operation.type === 'putMany')
+    return lazily(operation.puts, ({ key, value }) => keyUse(key, 'write', value.length))
+  if (operation.type === 'transaction') {
+    const steps = succeeded ? operation.then : operation.otherwise
+    if (steps.length > 0) return lazily(steps, stepUse)
+    return lazily(operation.conditions, (condition) => rangeUse(condition, 'read', 0))
   }
+  const collector = new UseCollector()
+  definitionOf(operation).visit(operation, collector)
+  return collector.uses
+}
+
+class UseCollector implements KeyVisitor {
+  readonly uses: KeyUse[] = []
+
+  read(key: Uint8Array): void {
+    this.uses.push(keyUse(key, 'read'))
+  }
+
+  readRange(range: KeyRange): void {
+    this.uses.push(rangeUse(range, 'read', 0))
+  }
+
+  put(key: Uint8Array, valueBytes: number): void {
+    // A key that is read and then written counts once.
+    if (this.uses.at(-1)?.key === key) this.uses.pop()
+    this.uses.push(keyUse(key, 'write', valueBytes))
+  }
+
+  delete(key: Uint8Array): void {
+    this.put(key, 0)
+  }
+
+  deleteRange(range: KeyRange): void {
+    this.uses.push(rangeUse(range, 'write', 0))
+  }
+
+  grantLease(): void {}
+  revokeLease(): void {}
+  shareLease(): void {}
 }
 
 /** A nested transaction is represented by its first step. */

@@ -1,10 +1,9 @@
 import { converted, message, type MessageType, uint } from '../codec.ts'
 import type { LeveledFields } from '../leveled.ts'
-import type { Command, Operation } from '../types.ts'
 
 /** A command with one kind of operation. */
-export type CommandOf<Type extends Operation['type']> = Command & {
-  readonly operation: Extract<Operation, { readonly type: Type }>
+export interface CommandOf<O> extends Header {
+  readonly operation: O
 }
 
 /** Identifies a write by its session and its sequence number. */
@@ -26,25 +25,20 @@ export const header: MessageType<Header> = message<Header>({
  * Builds a command. Copies field by field, because spreading an object would cost more than decoding the rest of the
  * request.
  */
-export function commandOf<O extends Operation>(
-  header: Header,
-  operation: O,
-): Command & { readonly operation: O } {
+export function commandOf<const O>(header: Header, operation: O): CommandOf<O> {
   const { session, sequence, firstUnacked } = header
   return { session, sequence, firstUnacked, operation }
 }
-
-type OperationOf<Type extends Operation['type']> = Extract<Operation, { readonly type: Type }>
 
 /**
  * Creates the codec for an operation's unary request, which decodes to the command for the log.
  *
  * @param headerNumber the header's field number. The operation's fields from that number on are shifted up by one.
  */
-export function commandRequest<Type extends Operation['type']>(
-  fields: LeveledFields<OperationOf<Type>>,
+export function commandRequest<O extends object>(
+  fields: LeveledFields<O>,
   headerNumber: number,
-): MessageType<CommandOf<Type>> {
+): MessageType<CommandOf<O>> {
   const before: Record<string, unknown> = {}
   const after: Record<string, unknown> = {}
   for (const [name, field] of Object.entries<unknown>(fields)) {
@@ -53,8 +47,8 @@ export function commandRequest<Type extends Operation['type']>(
   }
   const table = { ...before, header: [headerNumber, header], ...after }
   return converted(
-    message<OperationOf<Type> & { readonly header: Header }>(table as never),
-    (command: CommandOf<Type>) => ({ header: command, ...(command.operation as OperationOf<Type>) }),
-    ({ header, ...operation }) => commandOf(header, operation as unknown as OperationOf<Type>),
+    message<O & { readonly header: Header }>(table as never),
+    (command: CommandOf<O>) => ({ header: command, ...command.operation }),
+    ({ header, ...operation }) => commandOf(header, operation as unknown as O),
   )
 }

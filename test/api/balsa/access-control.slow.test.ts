@@ -9,7 +9,7 @@ import { decodeErrorDetail, ERROR_TRAILER } from '../../../src/wire/error-detail
 import { membersRequest } from '../../../src/wire/members.ts'
 import { Writer } from '../../../src/wire/protobuf.ts'
 import { kvMethods, membersMethod, transferMethod } from '../../../src/wire/services.ts'
-import * as leases from '../../../src/wire/unary/leases.ts'
+import { grantLeaseRequest } from '../../../src/wire/commands/grant-lease.ts'
 import * as reads from '../../../src/wire/unary/reads.ts'
 import { balsa } from '../../cli/support/balsa.ts'
 import { LiveCluster } from '../../support/live-cluster.ts'
@@ -50,7 +50,7 @@ describe('user permissions', () => {
     cluster = await LiveCluster.start(directory, 3, 'rights', { audit: 'on' }, audit)
     const { client } = cluster
     await client.put('b', 'secret')
-    const command = leases.grantLeaseRequest.encode({
+    const command = grantLeaseRequest.encode({
       ...{ session: 0, sequence: 0, firstUnacked: 0 },
       operation: { type: 'grantLease', lease: LEASE, ttlMs: 600_000 },
     })

@@ -4,11 +4,12 @@ import { after, before, describe, it } from 'node:test'
 import { loadSync } from '@grpc/proto-loader'
 import { integerIn } from '../../../src/kv/counters.ts'
 import { decodeCommand } from '../../../src/wire/command.ts'
-import { INCREMENT, transaction } from '../../../src/wire/operations.ts'
+import { INCREMENT, transaction, type IncrementOperation } from '../../../src/wire/operations.ts'
 import { PROTOS } from '../../../src/wire/proto.ts'
 import { WireError } from '../../../src/wire/protobuf.ts'
 import { commandRequest } from '../../../src/wire/unary/header.ts'
-import { incrementRequest, transactionRequest } from '../../../src/wire/unary/writes.ts'
+import { incrementRequest } from '../../../src/wire/commands/increment.ts'
+import { transactionRequest } from '../../../src/wire/commands/transaction.ts'
 import { PlainClient } from '../../requests/support/plain-client.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
 import { oracleOf } from '../../wire/oracle.ts'
@@ -78,7 +79,7 @@ describe('integers in unary requests', () => {
   })
 
   it("leave an invalid request for the log's codecs, which older nodes use", () => {
-    const { operation } = commandRequest<'increment'>(INCREMENT, 5).decode(
+    const { operation } = commandRequest<IncrementOperation>(INCREMENT, 5).decode(
       encode('IncrementRequest', { amount: 1 }),
     )
     assert.equal(integerIn(operation.value), undefined)

@@ -2,9 +2,18 @@ import { WHOLE_RANGE } from '../../../src/wire/range.ts'
 import type { kvMethods } from '../../../src/wire/services.ts'
 import * as leases from '../../../src/wire/unary/leases.ts'
 import * as reads from '../../../src/wire/unary/reads.ts'
-import { changeRightsRequest, issueTokenRequest } from '../../../src/wire/unary/access-control.ts'
+import { issueTokenRequest } from '../../../src/wire/unary/access-control.ts'
+import { compareAndSwapRequest } from '../../../src/wire/commands/cas.ts'
+import { compactRequest } from '../../../src/wire/commands/compact.ts'
+import { deleteRequest } from '../../../src/wire/commands/delete.ts'
+import { grantLeaseRequest } from '../../../src/wire/commands/grant-lease.ts'
+import { incrementRequest } from '../../../src/wire/commands/increment.ts'
+import { putManyRequest } from '../../../src/wire/commands/put-many.ts'
+import { putRequest } from '../../../src/wire/commands/put.ts'
+import { revokeLeaseRequest } from '../../../src/wire/commands/revoke-lease.ts'
+import { changeRightsRequest } from '../../../src/wire/commands/rights.ts'
+import { transactionRequest } from '../../../src/wire/commands/transaction.ts'
 import * as sessions from '../../../src/wire/unary/sessions.ts'
-import * as writes from '../../../src/wire/unary/writes.ts'
 
 /** What a request requires: any user, permissions on the keys `a/…`, or the root role. */
 export type Need = 'user' | 'read' | 'write' | 'read and write' | 'root'
@@ -42,21 +51,18 @@ export const REQUESTS: Readonly<
     ],
   ],
   Put: [
-    ['write', writes.putRequest.encode({ ...command, operation: { type: 'put', key, value } })],
+    ['write', putRequest.encode({ ...command, operation: { type: 'put', key, value } })],
     [
       'read and write',
-      writes.putRequest.encode({ ...command, operation: { type: 'put', key, value, previous: true } }),
+      putRequest.encode({ ...command, operation: { type: 'put', key, value, previous: true } }),
     ],
-    ['root', writes.putRequest.encode({ ...command, operation: { type: 'put', key: bytes('b'), value } })],
+    ['root', putRequest.encode({ ...command, operation: { type: 'put', key: bytes('b'), value } })],
   ],
   PutMany: [
-    [
-      'write',
-      writes.putManyRequest.encode({ ...command, operation: { type: 'putMany', puts: [{ key, value }] } }),
-    ],
+    ['write', putManyRequest.encode({ ...command, operation: { type: 'putMany', puts: [{ key, value }] } })],
     [
       'root',
-      writes.putManyRequest.encode({
+      putManyRequest.encode({
         ...command,
         operation: {
           type: 'putMany',
@@ -68,13 +74,11 @@ export const REQUESTS: Readonly<
       }),
     ],
   ],
-  Delete: [
-    ['write', writes.deleteRequest.encode({ ...command, operation: { type: 'delete', key: bytes('a/9') } })],
-  ],
+  Delete: [['write', deleteRequest.encode({ ...command, operation: { type: 'delete', key: bytes('a/9') } })]],
   Increment: [
     [
       'read and write',
-      writes.incrementRequest.encode({
+      incrementRequest.encode({
         ...command,
         operation: { type: 'increment', key: bytes('a/n'), value: bytes('1'), increment: 'int64' },
       }),
@@ -83,7 +87,7 @@ export const REQUESTS: Readonly<
   CompareAndSwap: [
     [
       'read and write',
-      writes.compareAndSwapRequest.encode({
+      compareAndSwapRequest.encode({
         ...command,
         operation: { type: 'cas', key, expected: { type: 'absent' }, newValue: value },
       }),
@@ -106,13 +110,11 @@ export const REQUESTS: Readonly<
       }),
     ],
   ],
-  Compact: [
-    ['root', writes.compactRequest.encode({ ...command, operation: { type: 'compact', revision: 1 } })],
-  ],
+  Compact: [['root', compactRequest.encode({ ...command, operation: { type: 'compact', revision: 1 } })]],
   GrantLease: [
     [
       'user',
-      leases.grantLeaseRequest.encode({
+      grantLeaseRequest.encode({
         ...command,
         operation: { type: 'grantLease', lease: 0n, ttlMs: 60_000 },
       }),
@@ -124,10 +126,7 @@ export const REQUESTS: Readonly<
     ['root', leases.leasesRequest.encode({ leases: [LEASE], renew: false, keys: true })],
   ],
   RevokeLease: [
-    [
-      'root',
-      leases.revokeLeaseRequest.encode({ ...command, operation: { type: 'revokeLease', lease: LEASE } }),
-    ],
+    ['root', revokeLeaseRequest.encode({ ...command, operation: { type: 'revokeLease', lease: LEASE } })],
   ],
   ChangeRights: [
     [
@@ -153,7 +152,7 @@ export const REQUESTS: Readonly<
 }
 
 function transaction(
-  steps: Partial<Parameters<typeof writes.transactionRequest.encode>[0]['operation']>,
+  steps: Partial<Parameters<typeof transactionRequest.encode>[0]['operation']>,
 ): Uint8Array {
   const operation = {
     type: 'transaction',
@@ -163,5 +162,5 @@ function transaction(
     maxAnswerBytes: 0,
     ...steps,
   } as const
-  return writes.transactionRequest.encode({ ...command, operation })
+  return transactionRequest.encode({ ...command, operation })
 }

@@ -10,9 +10,9 @@ import type { ReadRequest, ReadResponse } from '../../../wire/reads.ts'
 import { stepResultsOf } from '../../../wire/transaction.ts'
 import type { CommandResult, KeyEntry, Operation, Transaction } from '../../../wire/types.ts'
 import { commandOf, NO_SESSION } from '../../../wire/unary/header.ts'
-import { DEFAULT_MAX_RESPONSE_BYTES } from '../../../wire/unary/writes.ts'
 import { GracePeriods } from '../../queue/grace-periods.ts'
 import type { Outcome, QueueHost } from '../../queue/host.ts'
+import { DEFAULT_MAX_RESPONSE_BYTES } from '../../../wire/commands/transaction.ts'
 
 /** Ends a call of the Locks service. */
 export class CallError extends Error {

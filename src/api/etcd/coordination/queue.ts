@@ -3,7 +3,6 @@ import { stepResultsOf } from '../../../wire/transaction.ts'
 import type { QueuePage } from '../../../wire/lock-queue.ts'
 import { NO_BYTES } from '../../../wire/protobuf.ts'
 import { type Holder, wasCreatedAt } from '../../../wire/lock-transactions.ts'
-import { DEFAULT_MAX_RESPONSE_BYTES } from '../../../wire/unary/writes.ts'
 import { status } from '../../../rpc/status.ts'
 import { EtcdError, errorOf, errors } from '../errors.ts'
 import { readEntireRange } from '../kv/range.ts'
@@ -17,6 +16,7 @@ import { changesOf } from '../../queue/changes.ts'
 import type { QueueHost } from '../../queue/host.ts'
 import { KeyQueue, type Waiter } from '../../queue/key-queue.ts'
 import { hasCredentials } from '../store.ts'
+import { DEFAULT_MAX_RESPONSE_BYTES } from '../../../wire/commands/transaction.ts'
 
 /** TTL of the lease granted to a client that supplies none, in milliseconds. The client must keep it alive. */
 const DEFAULT_LEASE_TTL_MS = 60_000

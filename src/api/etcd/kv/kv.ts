@@ -1,7 +1,6 @@
 import { Level } from '../../../kv/feature-level.ts'
 import { Writer } from '../../../wire/protobuf.ts'
 import { stepResultsOf } from '../../../wire/transaction.ts'
-import { DEFAULT_MAX_RESPONSE_BYTES } from '../../../wire/unary/writes.ts'
 import {
   writeKeyValue,
   type DeleteRangeRequest,
@@ -21,6 +20,7 @@ import type { Caller } from '../../../rpc/message-stream.ts'
 import { stepResponse, type TxnOutcome, txnResponse } from './responses.ts'
 import { checkSizes, putOf, transactionOf } from './txn.ts'
 import type { MethodHandler } from '../calls.ts'
+import { DEFAULT_MAX_RESPONSE_BYTES } from '../../../wire/commands/transaction.ts'
 
 /** The unary methods of `etcdserverpb.KV`. */
 export function kvMethods(node: EtcdNode): Readonly<Record<string, MethodHandler>> {

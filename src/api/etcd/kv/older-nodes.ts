@@ -1,6 +1,5 @@
 import { stepResultsOf } from '../../../wire/transaction.ts'
 import type { KeyEntry, Transaction } from '../../../wire/types.ts'
-import { DEFAULT_MAX_RESPONSE_BYTES } from '../../../wire/unary/writes.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
 import { errors } from '../errors.ts'
 import type { RangeRequest, RequestOp, TxnRequest } from '../messages.ts'
@@ -9,6 +8,7 @@ import { readEntireRange, sizeOf } from './range.ts'
 import { keyRangeOf } from './ranges.ts'
 import type { RangeResult, TxnOutcome } from './responses.ts'
 import { transactionOf } from './txn.ts'
+import { DEFAULT_MAX_RESPONSE_BYTES } from '../../../wire/commands/transaction.ts'
 
 /** Entries whose value or lease a put keeps, indexed by key as a latin1 string. */
 type KeptEntries = ReadonlyMap<string, KeyEntry>

@@ -1,0 +1,44 @@
+import { type Codec, message, optional, uint } from '../codec.ts'
+import { Level } from '../feature-level.ts'
+import { type LeaseOwner, leaseId, leaseOwner } from '../leases.ts'
+import { type LeveledFields, leveled } from '../leveled.ts'
+import type { CommandResult } from '../results.ts'
+import { commandRequest } from '../unary/header.ts'
+import type { CommandDefinition } from './definition.ts'
+
+export interface GrantLeaseOperation {
+  readonly type: 'grantLease'
+  /** 0n: the store chooses an id. */
+  readonly lease: bigint
+  readonly ttlMs: number
+  readonly owner?: LeaseOwner | undefined
+}
+
+const GRANT_LEASE: LeveledFields<GrantLeaseOperation> = {
+  type: 'grantLease',
+  lease: [1, leaseId, Level.First],
+  ttlMs: [2, uint, Level.First],
+  // Only for display, so a node that skips it does not diverge, and locks work during an upgrade.
+  owner: [3, optional(leaseOwner), Level.First],
+}
+
+export const grantLeaseRequest = commandRequest<GrantLeaseOperation>(GRANT_LEASE, 3)
+
+export const grantLeaseResponse: Codec<Pick<CommandResult, 'lease'>> = message({
+  lease: [1, leaseId],
+})
+
+export const grantLeaseCommand: CommandDefinition<GrantLeaseOperation, 'GrantLease'> = {
+  field: 10,
+  level: Level.First,
+  encoding: leveled<GrantLeaseOperation>(GRANT_LEASE),
+  method: 'GrantLease',
+  request: grantLeaseRequest,
+  response: grantLeaseResponse,
+  hookName: 'lease',
+  adminOnly: false,
+  isPlainPut: false,
+  mayBeFast: () => false,
+  requestBytes: () => 0,
+  visit: (_, visitor) => visitor.grantLease(),
+}
