@@ -1,30 +1,26 @@
 import { GIB, KIB, MIB } from '../units.ts'
+import { bufferBytes, type BufferName, BUFFERS } from './memory-buffers.ts'
 
-/**
- * Sizes a node's caches, buffers and budgets for a memory limit, in bytes. Each is a fixed share of the limit, capped
- * where more stops helping. Together they use about a quarter; the rest is left for Node.js and the key index.
- */
+/** The defaults of the settings that depend on the memory limit, in bytes. */
 export function sizesFor(memoryBytes: number) {
-  const share = (divisor: number, max: number): number =>
-    Math.min(max, Math.floor(memoryBytes / divisor / KIB) * KIB)
+  const sizeOf = (name: BufferName): number => bufferBytes(name, { memory: memoryBytes })
   return {
-    maxUnwrittenBytes: share(16, 256 * MIB),
-    checkpointBytes: share(128, 8 * MIB),
-    maxWaitingBytes: share(32, 64 * MIB),
+    maxUnwrittenBytes: sizeOf('unwrittenChanges'),
+    checkpointBytes: sizeOf('checkpoint'),
     /** A count. Each pending write uses about a kilobyte of objects. */
     maxWaitingProposals: Math.min(65_536, Math.floor(memoryBytes / (32 * KIB))),
     /** A count. Each watch uses two to four kilobytes of objects. */
     maxWatches: Math.min(1_000_000, Math.floor(memoryBytes / (16 * KIB))),
-    logTailBytes: share(128, 8 * MIB),
-    cacheBytes: share(64, 32 * MIB),
+    logTailBytes: sizeOf('logTail'),
+    cacheBytes: sizeOf('cache'),
     maxConnections: Math.min(10_000, Math.floor(memoryBytes / (128 * KIB))),
-    responseBytes: share(16, 256 * MIB),
+    responseBytes: sizeOf('largeReads'),
   }
 }
 
-/** The maximum size of each buffer that has no setting: LevelDB's buffers, and the entries in flight to a follower. */
+/** The maximum size of a LevelDB buffer. Each database has its own cap, which is higher during a conversion. */
 export function maxBufferBytesFor(memoryBytes: number): number {
-  return Math.floor(memoryBytes / 128)
+  return Math.floor(memoryBytes / BUFFERS.databaseBuffer.divisor)
 }
 
 /**

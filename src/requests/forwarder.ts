@@ -18,6 +18,8 @@ import { type PeerChannels, unreachableError } from './peer-channels.ts'
 import type { Request } from './request.ts'
 import { guarded } from '../error-handler.ts'
 import type { Attempt, OutcomeTracker } from './outcome-tracker.ts'
+import { sizeOfRequest } from './request-queue.ts'
+import { bufferBytes, type BufferSettings } from '../config/memory-buffers.ts'
 
 /** The trailer that carries the leader's applied index at the time it responded to a forwarded unary write. */
 export const APPLIED_TRAILER = 'balsa-applied'
@@ -31,9 +33,8 @@ const FRAME_BYTES = 256 * 1024
 /** A frame is also flushed early once it has this many writes. */
 const FRAME_WRITES = 4096
 
-/** Writes are refused while this many are waiting for the leader, or this many bytes are unsent. */
+/** Writes are refused while this many are waiting for the leader. */
 const MAX_WAITING = 65_536
-const MAX_UNSENT_BYTES = 32 * 1024 * 1024
 
 /**
  * If this node has not applied a write this many milliseconds after the leader's response, it reports an unknown
@@ -54,6 +55,7 @@ export interface ForwarderDeps {
   }
   readonly channels: Pick<PeerChannels, 'to'>
   readonly clock: Clock
+  readonly config: BufferSettings
 }
 
 /**
@@ -65,22 +67,29 @@ export class Forwarder {
   readonly #outcomes: OutcomeTracker
   readonly #relayed: (request: Request) => void
   readonly #streams = new Map<NodeId, WriteStream>()
+  readonly #maxBytes: number
 
   /** @param relayed called for a request whose response was relayed unchanged */
   constructor(deps: ForwarderDeps, outcomes: OutcomeTracker, relayed: (request: Request) => void) {
     this.#outcomes = outcomes
     this.#deps = deps
     this.#relayed = relayed
+    this.#maxBytes = bufferBytes('forwardedWrites', deps.config)
+  }
+
+  get unsentBytes(): number {
+    return [...this.#streams.values()].reduce((sum, stream) => sum + stream.unsentBytes, 0)
   }
 
   forward(attempt: Attempt, leader: NodeId): void {
     const { request } = attempt
     try {
-      const isShared =
-        request.method.kind === 'command' &&
-        request.caller.isNode !== true &&
-        this.#deps.replica.peerHas(leader, FORWARD_FEATURE)
+      const isClientWrite = request.method.kind === 'command' && request.caller.isNode !== true
+      if (isClientWrite && this.#outcomes.bytes >= this.#maxBytes)
+        return this.#outcomes.end(attempt)?.fail(tooBusy())
+      const isShared = isClientWrite && this.#deps.replica.peerHas(leader, FORWARD_FEATURE)
       const command = isShared ? encodeCommand(request.body as Command) : undefined
+      if (isClientWrite) this.#outcomes.count(attempt, command?.length ?? sizeOfRequest(request))
       if (command === undefined || command.length > FRAME_BYTES) return this.#call(attempt, leader)
       let stream = this.#streams.get(leader)
       if (stream?.isOpen !== true || stream.isTagged !== attempt.isTagged) {
@@ -166,6 +175,7 @@ class WriteStream implements MessageListener {
   readonly #outcomes: OutcomeTracker
   readonly #leader: NodeId
   readonly #stream: MessageStream
+  readonly #maxUnsentBytes: number
   readonly #waiting = new ChurnMap<number, Attempt>()
   #unsent: ClientRequest[] = []
   #unsentBytes = 0
@@ -177,9 +187,14 @@ class WriteStream implements MessageListener {
     this.#deps = deps
     this.#outcomes = outcomes
     this.#leader = leader
+    this.#maxUnsentBytes = bufferBytes('forwardStream', deps.config)
     this.#stream = deps.channels
       .to(leader)
       .stream(isTagged ? taggedPath(forwardMethod.path) : forwardMethod.path, this)
+  }
+
+  get unsentBytes(): number {
+    return this.isOpen ? this.#unsentBytes + this.#stream.unsentBytes : 0
   }
 
   /** The leader closes the stream once it has responded to all writes. */
@@ -189,7 +204,7 @@ class WriteStream implements MessageListener {
   }
 
   add(attempt: Attempt, command: Uint8Array): void {
-    if (this.#waiting.size >= MAX_WAITING || this.#stream.unsentBytes > MAX_UNSENT_BYTES)
+    if (this.#waiting.size >= MAX_WAITING || this.#stream.unsentBytes > this.#maxUnsentBytes)
       return this.#outcomes.end(attempt)?.fail(tooBusy())
     const { request } = attempt
     const { address, authorization, connection, peerName } = request.caller

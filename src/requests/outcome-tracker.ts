@@ -12,6 +12,7 @@ import { fenceMethod } from '../wire/services.ts'
 import { TAG_NUMBER_BYTES, taggedSequence, type WriteTag, writeTag } from '../wire/write-tag.ts'
 import type { PeerChannels } from './peer-channels.ts'
 import type { Method, Request } from './request.ts'
+import { sizeOfRequest } from './request-queue.ts'
 
 /** While writes are in doubt, their deadlines are checked and a fence is attempted at this interval. */
 const CHECK_INTERVAL_MS = 25
@@ -29,6 +30,8 @@ export interface Attempt extends WriteTag {
   isTraceable: boolean
   /** The result of its entry, once this node has applied it. */
   result: ApplyResult | undefined
+  /** The size of its command, once it has been counted. */
+  bytes: number
   /** The unary call that carries it, if any. */
   call: { abort(): void } | undefined
 }
@@ -58,6 +61,7 @@ export interface OutcomeTrackerDeps {
 export class OutcomeTracker {
   readonly #deps: OutcomeTrackerDeps
   readonly #mayWait: (request: Request) => boolean
+  #bytes = 0
   #origin = 0
   #lastSequence = 0
   /** The attempts that a new term settles, by sequence number. */
@@ -103,10 +107,22 @@ export class OutcomeTracker {
     return attempt
   }
 
+  /** The total size of the commands that await their outcome. */
+  get bytes(): number {
+    return this.#bytes
+  }
+
+  /** Adds a command to `bytes` until its attempt ends. */
+  count(attempt: Attempt, bytes: number): void {
+    attempt.bytes = bytes
+    this.#bytes += bytes
+  }
+
   /** Ends an attempt. Returns its request, which the caller must complete, or undefined if it was already over. */
   end(attempt: Attempt): Request | undefined {
     if (attempt.isOver) return undefined
     attempt.isOver = true
+    this.#bytes -= attempt.bytes
     this.#tracked.delete(attempt.sequence)
     this.#inDoubt.delete(attempt)
     return attempt.request
@@ -126,6 +142,7 @@ export class OutcomeTracker {
     attempt.isTraceable = true
     this.#appended.set(`${attempt.term}:${request.index}`, attempt)
     request.index = 0
+    this.count(attempt, sizeOfRequest(request))
     this.#track(attempt)
     this.lost(attempt, error)
   }
@@ -144,6 +161,7 @@ export class OutcomeTracker {
       isOver: false,
       isTraceable: isTagged,
       result: undefined,
+      bytes: 0,
       call: undefined,
     }
   }

@@ -3,8 +3,8 @@ import type { Replica } from '../replica/replica.ts'
 import type { ErrorDetail } from '../wire/error-detail.ts'
 import type { Request } from './request.ts'
 import { STALE_NODE, tooBusy } from '../replica/refusals.ts'
-import { commandSize } from '../wire/command.ts'
-import type { Command } from '../wire/types.ts'
+import { type QueuedRequest, RequestQueue, sizeOfRequest } from './request-queue.ts'
+import { bufferBytes, type BufferSettings } from '../config/memory-buffers.ts'
 
 /** The `leaderWaitMs` of the APIs. With the two election timeouts that are added, it equals etcd's request timeout. */
 export const LEADER_WAIT_MS = 5000
@@ -24,16 +24,13 @@ const STALE_WAIT_MS = 250
 /** The delay between attempts while the leader stays the same, in milliseconds. */
 const RETRY_DELAY_MS = 25
 
-/** Requests are refused while this many, or this many bytes, are waiting. */
-export const MAX_HELD_REQUESTS = 16_384
-export const MAX_HELD_BYTES = 64 * 1024 * 1024
-
 export interface ResenderDeps {
   readonly replica: Pick<Replica, 'events' | 'isStale' | 'isStopping' | 'status'> & {
     readonly servingGuard: Pick<Replica['servingGuard'], 'refusal'>
   }
   readonly clock: Clock
   readonly electionMs: number
+  readonly config: BufferSettings
 }
 
 interface ResenderActions {
@@ -41,18 +38,15 @@ interface ResenderActions {
   giveUp(request: Request, error: ErrorDetail): void
 }
 
-interface HeldRequest {
-  readonly request: Request
+interface HeldRequest extends QueuedRequest {
   readonly error: ErrorDetail
-  readonly bytes: number
 }
 
 /** Holds the requests that no leader has executed, and sends them again, in order, for as long as their callers wait. */
 export class Resender {
   readonly #deps: ResenderDeps
   readonly #actions: ResenderActions
-  readonly #waiting: HeldRequest[] = []
-  #bytes = 0
+  readonly #waiting: RequestQueue<HeldRequest>
   /** Infinity while a leader is known. */
   #leaderlessSince: number
   #timer: Timer | undefined
@@ -61,12 +55,17 @@ export class Resender {
     const { clock, replica } = deps
     this.#deps = deps
     this.#actions = actions
+    this.#waiting = new RequestQueue(bufferBytes('heldRequests', deps.config))
     this.#leaderlessSince = replica.status.leader === undefined ? clock.now() : Infinity
     replica.events.status.observe(({ leader }) => {
       this.#leaderlessSince = leader === undefined ? Math.min(this.#leaderlessSince, clock.now()) : Infinity
       // This runs inside the driver's cycle, which must not be reentered.
       if (leader !== undefined && this.#waiting.length > 0) clock.soon(this.#resend)
     })
+  }
+
+  get memoryBytes(): number {
+    return this.#waiting.memoryBytes
   }
 
   /** False once a request must get a response, even if there is no leader or its outcome is unknown. */
@@ -94,9 +93,8 @@ export class Resender {
       request.responder.waitsOnlyForLeader === true &&
       (error.diagnosis !== undefined || this.#deps.replica.servingGuard.refusal !== undefined)
     if (isFinal || !this.mayWait(request)) return this.#actions.giveUp(request, error)
-    if (this.#waiting.length >= MAX_HELD_REQUESTS || this.#bytes >= MAX_HELD_BYTES)
-      return this.#actions.giveUp(request, tooBusy())
-    this.#hold({ request, error, bytes: sizeOf(request) })
+    if (this.#waiting.isFull) return this.#actions.giveUp(request, tooBusy())
+    this.#hold({ request, error, bytes: sizeOfRequest(request) })
   }
 
   #shouldMove({ caller, startedAt }: Request): boolean {
@@ -106,16 +104,14 @@ export class Resender {
 
   #hold(held: HeldRequest): void {
     this.#waiting.push(held)
-    this.#bytes += held.bytes
     this.#timer ??= this.#deps.clock.after(RETRY_DELAY_MS, this.#resend)
   }
 
   readonly #resend = (): void => {
     this.#timer?.cancel()
     this.#timer = undefined
-    this.#bytes = 0
     const hasLeader = this.#deps.replica.status.leader !== undefined
-    for (const held of this.#waiting.splice(0)) {
+    for (const held of this.#waiting.takeAll()) {
       const { error, request } = held
       try {
         if (!this.mayWait(request)) this.#actions.giveUp(request, error)
@@ -128,8 +124,4 @@ export class Resender {
       }
     }
   }
-}
-
-function sizeOf({ body, method, responder }: Request): number {
-  return responder.call?.request.length ?? (method.kind === 'command' ? commandSize(body as Command) : 0)
 }

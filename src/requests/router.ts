@@ -69,6 +69,15 @@ export class Router implements Completion {
     this.#largeReads = budget && { budget, clock, attempt: (request) => this.#attempt(request) }
   }
 
+  /** The requests that wait here, and those that wait for another node. */
+  get memoryUse(): Readonly<Record<'heldBytes' | 'forwardedBytes' | 'unsentBytes', number>> {
+    return {
+      heldBytes: this.#resender.memoryBytes + this.#takeover.memoryBytes,
+      forwardedBytes: this.#outcomes.bytes,
+      unsentBytes: this.#forwarder.unsentBytes,
+    }
+  }
+
   /** `responder` is called once, possibly before this returns. For `id` and `bytes`, see `Request`. */
   submit<Body, Result>(
     method: Method<Body, Result>,

@@ -1,15 +1,16 @@
-import type { Clock } from '../clock.ts'
+import type { Clock, Timer } from '../clock.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Request } from './request.ts'
+import { RequestQueue, sizeOfRequest } from './request-queue.ts'
+import { bufferBytes, type BufferSettings } from '../config/memory-buffers.ts'
 
-const POLL_MS = 5
-
-export const MAX_QUEUED_REQUESTS = 16_384
-const MAX_QUEUED_BYTES = 64 * 1024 * 1024
+/** The queue is checked after this many milliseconds even without an event, so that it cannot be stranded. */
+const RECHECK_MS = 100
 
 export interface TakeoverQueueDeps {
-  readonly replica: Pick<Replica, 'isStopping' | 'machine' | 'status'>
+  readonly replica: Pick<Replica, 'events' | 'isStopping' | 'machine' | 'status'>
   readonly clock: Clock
+  readonly config: BufferSettings
 }
 
 /**
@@ -20,16 +21,22 @@ export interface TakeoverQueueDeps {
 export class TakeoverQueue {
   readonly #deps: TakeoverQueueDeps
   readonly #attempt: (request: Request) => void
-  readonly #requests: Request[] = []
-  #bytes = 0
+  readonly #requests: RequestQueue
+  #subscriptions: (() => void)[] = []
+  #timer: Timer | undefined
 
   constructor(deps: TakeoverQueueDeps, attempt: (request: Request) => void) {
     this.#deps = deps
     this.#attempt = attempt
+    this.#requests = new RequestQueue(bufferBytes('takeoverRequests', deps.config))
+  }
+
+  get memoryBytes(): number {
+    return this.#requests.memoryBytes
   }
 
   get isFull(): boolean {
-    return this.#requests.length >= MAX_QUEUED_REQUESTS || this.#bytes >= MAX_QUEUED_BYTES
+    return this.#requests.isFull
   }
 
   /** No request overtakes those that wait, so that the writes of a session stay in order. */
@@ -39,8 +46,14 @@ export class TakeoverQueue {
   }
 
   add(request: Request): void {
-    this.#bytes += (request.bytes ?? request.responder.call?.request)?.length ?? 0
-    if (this.#requests.push(request) === 1) this.#deps.clock.after(POLL_MS, this.#poll)
+    this.#requests.push({ request, bytes: sizeOfRequest(request) })
+    if (this.#requests.length > 1) return
+    const { clock, replica } = this.#deps
+    const { advanced, status, stopping } = replica.events
+    // These fire inside the driver's cycle, which must not be reentered.
+    const changed = (): void => void clock.soon(this.#check)
+    this.#subscriptions = [advanced, status, stopping].map((topic) => topic.observe(changed))
+    this.#timer = clock.after(RECHECK_MS, this.#check)
   }
 
   /** During a transfer, a node already queues writes before it has won the election. */
@@ -51,9 +64,14 @@ export class TakeoverQueue {
     return isBehind && !replica.isStopping
   }
 
-  readonly #poll = (): void => {
-    if (this.#isTakingOver) return void this.#deps.clock.after(POLL_MS, this.#poll)
-    this.#bytes = 0
-    for (const request of this.#requests.splice(0)) this.#attempt(request)
+  readonly #check = (): void => {
+    if (this.#requests.length === 0) return
+    this.#timer?.cancel()
+    if (this.#isTakingOver) {
+      this.#timer = this.#deps.clock.after(RECHECK_MS, this.#check)
+      return
+    }
+    for (const unsubscribe of this.#subscriptions) unsubscribe()
+    for (const { request } of this.#requests.takeAll()) this.#attempt(request)
   }
 }

@@ -15,7 +15,7 @@ const PROGRESS_MS = 10_000
 /**
  * Extra bytes allowed for clients that are reading, beyond the node-wide limit at which the others are disconnected.
  */
-const READER_ALLOWANCE_BYTES = 128 * 1024 * 1024
+export const READER_ALLOWANCE_BYTES = 128 * 1024 * 1024
 
 /** Clients with a backlog below this many bytes are exempt from the node-wide limits. */
 const SMALL_BACKLOG_BYTES = 1024 * 1024
@@ -28,7 +28,7 @@ const LOW_WATER_BYTES = CONGESTED_BYTES / 2
 
 /** Complete responses of at least this many bytes may together take this multiple of the node's limit. */
 const MIN_HELD_BYTES = 128 * 1024
-const MAX_HELD_FACTOR = 2
+export const MAX_HELD_FACTOR = 2
 
 /** The limit for a node with plenty of memory, in bytes. */
 export const DEFAULT_BACKLOG_BYTES = 256 * 1024 * 1024

@@ -74,6 +74,11 @@ export class ResponseBudget {
     this.#maxActive = Math.max(1, Math.floor(this.#maxReserved / workingBytes))
   }
 
+  /** The memory that is set aside for the admitted responses. */
+  get bytes(): number {
+    return this.#reserved + this.#active.size * this.workingBytes
+  }
+
   /** True if even a response with a single large value must be admitted. That is not worth its cost otherwise. */
   get isTight(): boolean {
     return this.#backlog.bytes > this.#maxReserved

@@ -46,7 +46,7 @@ import type { NodeCertificates } from './certificates.ts'
 import type { Feature, FeatureDeps, FeatureStatus } from './features.ts'
 import type { EtcdNodeDeps } from '../api/etcd/node.ts'
 import type { NodeCondition } from '../replica/health/conditions.ts'
-import { memoryLedgerOf } from './memory-ledger.ts'
+import { type MemoryHolders, memoryLedgerOf } from './memory-ledger.ts'
 import { EtcdSnapshotWriter } from '../backup/etcd-snapshot/writer.ts'
 import { type ErrorHandler, guarded } from '../error-handler.ts'
 import type { Logger } from 'pino'
@@ -56,6 +56,8 @@ import { explainTokenAtLeader, localIssuerKeys } from '../api/balsa/issuer-metho
 import type { ExternalTokens } from '../requests/issuers/external-tokens.ts'
 import type { TokenSigner } from '../requests/tokens/signer.ts'
 import { fenceAtLeader } from '../requests/outcome-tracker.ts'
+import type { BodyPool } from '../api/etcd/json/body-writer.ts'
+import { bufferBytes } from '../config/memory-buffers.ts'
 
 /** The host dependencies of the APIs. */
 export interface ApiEnvironment {
@@ -89,6 +91,7 @@ interface ApiDeps extends Pick<FeatureDeps, 'author' | 'channels' | 'config' | '
   readonly router: Router
   readonly transport: StreamTransport
   readonly features: readonly Feature[]
+  readonly archive: MemoryHolders['archive']
   readonly status: () => FeatureStatus
   readonly conditions: () => readonly NodeCondition[]
 }
@@ -100,6 +103,7 @@ export interface Apis {
   /** The services behind the plain HTTP APIs. */
   readonly etcd: EtcdServices
   readonly forEtcdJson: Handlers<EtcdStream & CountedCall>
+  readonly jsonBodies: BodyPool
   readonly consoleDeps: Omit<ConsoleDeps, 'controlNode'>
   readonly exchanges: ExchangeService
 }
@@ -129,7 +133,8 @@ export function wireApis(env: ApiEnvironment, deps: ApiDeps): Apis {
     members: loaded.members,
     activity: observer.clients,
   })
-  const description = descriptionOf(env, deps)
+  const jsonBodies = { scheduler, onError, maxBytes: bufferBytes('jsonResponses', config), waitingBytes: 0 }
+  const description = descriptionOf(env, deps, { ...deps, backlog: env.backlog, jsonBodies })
   const status = statusOfNodes(clock, deps, description)
   const recorder = new RaftRecorder(replica.core, replica.events, machineTime)
   const { forClients, forPeers } = balsaApis(env, deps, { atLeader, clients, exchanges, recorder, status })
@@ -161,6 +166,7 @@ export function wireApis(env: ApiEnvironment, deps: ApiDeps): Apis {
     },
     etcd,
     exchanges,
+    jsonBodies,
   }
 }
 
@@ -303,7 +309,8 @@ function etcdApi(
 
 function descriptionOf(
   env: ApiEnvironment,
-  { author, conditions, config, loaded, replica, status }: ApiDeps,
+  { author, conditions, config, loaded, status }: ApiDeps,
+  holders: MemoryHolders,
 ): NodeDescription {
   return {
     ...author,
@@ -316,7 +323,7 @@ function descriptionOf(
     archive: () => status().archive,
     follow: () => status().follow,
     conditions,
-    memoryUse: () => memoryLedgerOf(replica, env.backlog),
+    memoryUse: () => memoryLedgerOf(holders),
     certificates: () => env.certificates?.status ?? [],
   }
 }

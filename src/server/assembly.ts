@@ -25,6 +25,7 @@ import { findSigner } from '../requests/issuers/verify.ts'
 import { fetchKeySet } from '../config/issuer-key-source.ts'
 import { issuerKeysOfPeers } from '../api/balsa/issuer-methods.ts'
 import { TokenSigner } from '../requests/tokens/signer.ts'
+import { bufferBytes } from '../config/memory-buffers.ts'
 
 /** Everything that a node takes from its machine, besides its disk. A simulation provides its own. */
 export interface Environment
@@ -145,6 +146,7 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
     transport,
     externalTokens: requests.externalTokens,
     features: all,
+    archive: features.archive.manager,
     status,
     conditions,
   })
@@ -209,6 +211,7 @@ function wireReplica(config: NodeConfig, loaded: LoadedReplica, env: Environment
     electionMs: config.electionMs,
     logger,
     dial: env.dial,
+    maxUnsentBytes: bufferBytes('peerStream', config),
     peers: loaded.members.others,
     settings: config.peers,
     clock: mainClock,
@@ -286,6 +289,16 @@ function wireRequests(
   const keySets = externalTokens.keySets.bind(externalTokens)
   const guards = new CallGuards({ replica, callers, keySets, clock, scheduler: env.scheduler })
   const budget = instruments?.budget ?? new ResponseBudget(clock, env.backlog)
-  const router = new Router({ replica, callers, channels, observer, clock, budget, electionMs, onError })
+  const router = new Router({
+    replica,
+    callers,
+    channels,
+    observer,
+    clock,
+    budget,
+    config,
+    electionMs,
+    onError,
+  })
   return { admission, budget, callers, externalTokens, guards, observer, router }
 }

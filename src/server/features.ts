@@ -22,6 +22,7 @@ import { archiveStatus, setArchiveRequest } from '../wire/archive.ts'
 import { followRequest, followResponse } from '../wire/follow.ts'
 import { followMethod, setArchiveMethod } from '../wire/services.ts'
 import { BackgroundTasks } from './background-tasks.ts'
+import { bufferBytes } from '../config/memory-buffers.ts'
 
 /** The features' part of a node's status and metrics. */
 export interface FeatureStatus extends Pick<Reading, 'archive' | 'follow' | 'quotas'> {
@@ -88,6 +89,7 @@ function archive({ archiveIo, author, clock, config, logger, replica }: FeatureD
     logger,
     replica,
     dataDir: config.dataDir,
+    maxJournalBytes: bufferBytes('archiveJournal', config),
   })
   const method = { path: setArchiveMethod.path, request: setArchiveRequest, response: archiveStatus }
   return {

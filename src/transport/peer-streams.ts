@@ -24,9 +24,6 @@ import {
 /** Messages are batched into one frame up to about this many bytes. */
 const TARGET_FRAME_BYTES = 4 * 1024 * 1024
 
-/** A stream with more unsent bytes than this is closed. */
-export const MAX_UNSENT_BYTES = 32 * 1024 * 1024
-
 /** The maximum number of reasons remembered per peer: one for each of its possible addresses. */
 const MAX_REASONS = 4
 
@@ -80,6 +77,10 @@ export class PeerStreams {
 
   constructor(options: PeerStreamsOptions) {
     this.options = options
+  }
+
+  get unsentBytes(): number {
+    return [...this.#open.values()].reduce((sum, stream) => sum + stream.unsent, 0)
   }
 
   /** Starts a dialed or accepted stream. */

@@ -306,7 +306,7 @@ class Attempt implements MessageListener {
 }
 
 /** The maximum number of bytes of queued chunks. A sender that respects its window never reaches this. */
-const MAX_QUEUE_BYTES = 8 * 1024 * 1024
+export const MAX_QUEUE_BYTES = 8 * 1024 * 1024
 
 /**
  * The receiving end of a snapshot connection: a Hello, an offer, then the chunks, each acknowledged once the sink has

@@ -7,13 +7,7 @@ import { status } from '../rpc/status.ts'
 import { connectMethod, pingMethod, snapshotMethod } from '../wire/services.ts'
 import type { PeerDial } from './dialing.ts'
 import { FEATURES, PEER_PROTOCOL, type LocalIdentity, type ProtocolRange } from './hello.ts'
-import {
-  shouldDial,
-  type PeerStream,
-  MAX_UNSENT_BYTES,
-  PeerStreams,
-  type TransportLogger,
-} from './peer-streams.ts'
+import { shouldDial, type PeerStream, PeerStreams, type TransportLogger } from './peer-streams.ts'
 import { probe } from './probe.ts'
 import { SnapshotStreams } from './snapshots.ts'
 import type {
@@ -44,7 +38,7 @@ export interface TransportOptions {
   readonly protocol?: ProtocolRange
   /** The features that this node advertises. Default: all that this build supports. */
   readonly features?: readonly string[]
-  /** A stream with more unsent bytes than this is closed. Default: 32 MiB. */
+  /** A stream with more unsent bytes than this is closed. Default: no limit. */
   readonly maxUnsentBytes?: number
   /** A snapshot transfer is aborted after this many milliseconds without progress. Default: 30,000. */
   readonly snapshotStallMs?: number
@@ -106,7 +100,7 @@ export class StreamTransport implements Transport {
     this.#peers = new PeerStreams({
       ...shared,
       logger,
-      maxUnsentBytes: maxUnsentBytes ?? MAX_UNSENT_BYTES,
+      maxUnsentBytes: maxUnsentBytes ?? Infinity,
       knocked: (id, hasRestarted, address, ip) => {
         if (address !== '') this.#addresses.recordClaim(id, address)
         this.#suggest(id, ip)
@@ -206,6 +200,11 @@ export class StreamTransport implements Transport {
     })
     this.#dialers.set(id, dialer)
     dialer.dial()
+  }
+
+  /** The size of the messages that have not left this process yet. */
+  get unsentBytes(): number {
+    return this.#peers?.unsentBytes ?? 0
   }
 
   send(messages: readonly Message[]): void {

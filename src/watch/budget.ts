@@ -73,6 +73,12 @@ export class WatchBudget<Watcher extends Member> {
     this.#resume = resume
   }
 
+  /** The size of the counted events that clients have not read yet. */
+  unreadBytes(): number {
+    this.#settleAll()
+    return this.#bytes
+  }
+
   /** True if a delivery is subject to the budget. The parts of a revision add up, however small they are. */
   counts({ bytes, isPartial }: Delivery): boolean {
     return bytes >= this.#minCountedBytes || isPartial

@@ -172,6 +172,10 @@ export class Watches {
     }
   }
 
+  get eventBytes(): number {
+    return this.#budget.unreadBytes()
+  }
+
   /** The number of watches. */
   get size(): number {
     return this.#size

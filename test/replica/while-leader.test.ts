@@ -120,6 +120,7 @@ describe('whileLeader', () => {
 describe('the archive', () => {
   const manage = (replica: Replica, append: (page: JournalPage) => void = () => {}) =>
     new ArchiveManager({
+      maxJournalBytes: Infinity,
       replica,
       dataDir: '',
       author: { clusterId: Buffer.from('id'), clusterName: 'c', nodeId: 'n1', version: '1' },

@@ -12,7 +12,7 @@ import { Store } from '../../src/replica/store.ts'
 import { KV_METHODS } from '../../src/requests/kv-methods.ts'
 import type { PeerChannel } from '../../src/requests/peer-channels.ts'
 import type { Method, Responder } from '../../src/requests/request.ts'
-import { MAX_HELD_BYTES, MAX_HELD_REQUESTS } from '../../src/requests/resender.ts'
+import { MIB } from '../../src/units.ts'
 import { tagIn } from '../../src/rpc/caller-headers.ts'
 import type { Caller, MessageStream } from '../../src/rpc/message-stream.ts'
 import { status } from '../../src/rpc/status.ts'
@@ -356,12 +356,28 @@ describe('without a leader', () => {
     assert.deepEqual(codes, [status.UNAVAILABLE])
   })
 
-  for (const [count, bytes] of [
-    [MAX_HELD_REQUESTS, 1],
-    [MAX_HELD_BYTES / LIMITS.maxValueBytes, LIMITS.maxValueBytes],
+  for (const bytes of [MIB / 8, MIB]) {
+    it(`a small node forwards 16 MiB in writes of ${bytes} bytes to a leader that hangs`, async () => {
+      const node = new Origin({ config: { memory: 256 * MIB } })
+      const put = commandOf(NO_SESSION, { type: 'put', key: Buffer.from('k'), value: Buffer.alloc(bytes) })
+      const sent = Array.from({ length: (16 * MIB) / bytes }, () => node.submit(KV_METHODS.Put, {}, put))
+      await node.clock.advance(1000)
+      assert.deepEqual([sent.flat(), await node.lose()], [[], [`${tooBusy().code}, not executed`]])
+      assert.equal(Math.round(node.host.router.memoryUse.forwardedBytes / MIB), 16)
+      await node.clock.advance(8000)
+      assert.deepEqual([node.host.router.memoryUse.forwardedBytes, node.submit()], [0, []])
+    })
+  }
+
+  for (const [count, bytes, config] of [
+    [16_384, 1, {}],
+    [64, MIB, {}],
+    [8192, 1, { memory: 256 * MIB }],
+    [8, MIB, { memory: 256 * MIB }],
+    [20, MIB, { memory: 256 * MIB, maxWaitingBytes: 20 * MIB }],
   ] as const) {
     it(`at most ${count} writes of ${bytes} bytes wait`, async () => {
-      const [node, caller] = [new Origin(), { cancelled: false }]
+      const [node, caller] = [new Origin({ config }), { cancelled: false }]
       node.follow(undefined)
       const put = commandOf(NO_SESSION, { type: 'put', key: Buffer.from('k'), value: Buffer.alloc(bytes) })
       const held = Array.from({ length: count }, () => node.submit(KV_METHODS.Put, caller, put))

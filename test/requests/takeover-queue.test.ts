@@ -4,12 +4,13 @@ import { type CallerIdentity, REVOKED_TOKEN } from '../../src/kv/access/identity
 import type { RoleStatus } from '../../src/raft/boundary.ts'
 import { KV_METHODS } from '../../src/requests/kv-methods.ts'
 import type { Request } from '../../src/requests/request.ts'
-import { MAX_QUEUED_REQUESTS } from '../../src/requests/takeover-queue.ts'
+import { MAX_QUEUED_REQUESTS } from '../../src/requests/request-queue.ts'
 import type { Caller } from '../../src/rpc/message-stream.ts'
 import type { ErrorDetail } from '../../src/wire/error-detail.ts'
 import { commandOf, NO_SESSION } from '../../src/wire/unary/header.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { hostOf } from './support/router.ts'
+import { ReplicaEvents } from '../../src/replica/events.ts'
 
 const LEADER: RoleStatus = { role: 'leader', term: 2, leader: 'n1' }
 const SUCCESSOR: RoleStatus = { role: 'candidate', term: 2, leader: undefined, transferring: true }
@@ -18,6 +19,7 @@ const DELETE = commandOf(NO_SESSION, { type: 'delete', key: Buffer.from('a') })
 /** A node whose unapplied entries from term 1 revoke ann's token. */
 class Node {
   readonly clock = new ManualClock()
+  readonly events = new ReplicaEvents()
   readonly applied = { term: 1 }
   readonly written: [id: number, user: CallerIdentity][] = []
   readonly errors: string[] = []
@@ -26,6 +28,7 @@ class Node {
   staleUser: string | Promise<string> = 'ann'
   readonly #host = hostOf({
     clock: this.clock,
+    events: this.events,
     store: { write: (_command, request) => void this.written.push([(request as Request).id, request.user]) },
     callers: {
       userOf: () => (this.applied.term === 1 ? this.staleUser : REVOKED_TOKEN),
@@ -41,9 +44,9 @@ class Node {
     })
   }
 
-  write(id: number, caller: Caller = { authorization: 'Bearer token' }): void {
+  write(id: number, caller: Caller = { authorization: 'Bearer token' }, command = DELETE): void {
     const responder = { succeeded: () => {}, failed: ({ code }: ErrorDetail) => void this.errors.push(code) }
-    this.#host.router.submit(KV_METHODS.Delete, DELETE, caller, responder, id)
+    this.#host.router.submit(KV_METHODS.Delete, command, caller, responder, id)
   }
 }
 
@@ -85,6 +88,30 @@ describe('a node that takes over as leader', () => {
       await node.clock.advance(100)
       assert.equal(node.written.length, 1)
     }
+  })
+
+  for (const [event, change] of [
+    ['advanced', { applied: { term: 2 } }],
+    ['status', { status: { ...LEADER, role: 'follower' } }],
+    ['stopping', { isStopping: true }],
+  ] as const)
+    it(`releases writes right after the event "${event}", and stops listening`, async () => {
+      const node = new Node()
+      const topic = node.events[event]
+      const before = topic.listeners.length
+      node.write(1)
+      Object.assign(node, change)
+      for (const listener of topic.listeners) listener(node.status)
+      assert.equal(node.written.length, 0)
+      await node.clock.settle()
+      assert.deepEqual([node.written.length, topic.listeners.length], [1, before])
+    })
+
+  it("limits the size of writes that arrive decoded, as from etcd's API", () => {
+    const node = new Node()
+    const large = commandOf(NO_SESSION, { type: 'delete', key: Buffer.alloc(2 ** 20) })
+    for (let id = 0; id <= 64; id++) node.write(id, undefined, large)
+    assert.deepEqual(node.errors, ['RESOURCE_EXHAUSTED'])
   })
 
   it('holds a limited number of writes, and none without a password or token', () => {

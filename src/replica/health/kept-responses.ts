@@ -1,5 +1,5 @@
 import type { Clock } from '../../clock.ts'
-import { sizesFor } from '../../config/memory.ts'
+import { bufferBytes } from '../../config/memory-buffers.ts'
 import { ROOT } from '../../kv/access/access-control.ts'
 import { withBindings } from '../../kv/access/identity.ts'
 import { bindingId } from '../../kv/access/issuers.ts'
@@ -80,7 +80,7 @@ export class KeptResponses {
   get #budgetBytes(): number {
     const limitBytes = this.#deps.memory?.status.limitBytes ?? Infinity
     if (limitBytes !== this.#budget.limitBytes)
-      this.#budget = { limitBytes, bytes: sizesFor(limitBytes).responseBytes / 2 }
+      this.#budget = { limitBytes, bytes: bufferBytes('keptResponses', { memory: limitBytes }) / 2 }
     return this.#budget.bytes
   }
 }

@@ -1,7 +1,7 @@
 import { MAX_CLOCK_DRIFT } from '../../clock.ts'
 import type { RaftOptions } from '../../raft/state.ts'
 import type { NodeConfig } from '../../config/config.ts'
-import { maxBufferBytesFor } from '../../config/memory.ts'
+import { bufferBytes } from '../../config/memory-buffers.ts'
 import { HEARTBEAT_TICKS } from '../driver.ts'
 import type { Configuration } from '../../raft/configuration.ts'
 import type { HeldWrites } from '../../raft/voting/votes.ts'
@@ -11,8 +11,7 @@ import { MIB } from '../../units.ts'
 
 /** The maximum size of the entries in one AppendEntries, in bytes. */
 const MAX_APPEND_BYTES = 1 * MIB
-/** The maximum bytes and entries in flight to one follower. */
-const MAX_IN_FLIGHT_BYTES = 8 * MIB
+/** The maximum number of entries in flight to one follower. */
 const MAX_IN_FLIGHT_ENTRIES = 65_536
 /** The maximum size of the entries passed to the state machine in one batch, in bytes. */
 const MAX_APPLY_BYTES = 1 * MIB
@@ -43,7 +42,7 @@ export function coreOptions(config: NodeConfig, { initial, seed, heldWrites }: C
     leaseMs: leaseMsOf(electionTicks, tickMs),
     firstElectionTicks: Math.min(2 * heartbeatTicks, electionTicks),
     maxAppendBytes: MAX_APPEND_BYTES,
-    maxInFlightBytes: Math.min(MAX_IN_FLIGHT_BYTES, maxBufferBytesFor(config.memory)),
+    maxInFlightBytes: bufferBytes('entriesInFlight', config),
     maxInFlightEntries: MAX_IN_FLIGHT_ENTRIES,
     maxTailBytes: config.logTailBytes,
     maxApplyBytes: MAX_APPLY_BYTES,

@@ -117,7 +117,7 @@ describe('JSON responses', () => {
       highWaterMark: 1,
       write: (_bytes, _encoding, done) => void writes.push(done),
     })
-    const pool = { scheduler: new Scheduler(new ManualClock()), waitingBytes: 0 }
+    const pool = { scheduler: new Scheduler(new ManualClock()), maxBytes: Infinity, waitingBytes: 0 }
     let produced = 0
     function* chunks(): Generator<string> {
       for (;;) yield 'x'.repeat(65_536 + produced++)
@@ -135,7 +135,7 @@ describe('JSON responses', () => {
 
   it('does not delay reads and watch events when a thousand bodies are waiting', async () => {
     const clock = new ManualClock()
-    const pool = { scheduler: new Scheduler(clock), waitingBytes: 0 }
+    const pool = { scheduler: new Scheduler(clock), maxBytes: Infinity, waitingBytes: 0 }
     let produced = 0
     function* chunks(): Generator<string> {
       clock.spend(1)

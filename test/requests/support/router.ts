@@ -91,6 +91,7 @@ export function hostOf(
     replica,
     callers,
     channels: { to: (node) => channels.to(node), invoke: deps.invoke ?? (() => new Promise(() => {})) },
+    config: deps.config ?? {},
     electionMs: deps.electionMs ?? 1000,
     observer,
     clock,

@@ -10,16 +10,15 @@ const CHUNKS_PER_STEP = 8
 /** An HTTP chunk starts with its length. A longer one is produced twice, instead of being kept for a slow client. */
 const MAX_KEPT_BYTES = 128 * 1024
 
-/**
- * Once all bodies together have queued more than this many bytes, any body above `SMALL_BACKLOG_BYTES` is congested.
- */
-const NODE_CONGESTED_BYTES = 32 * 1024 * 1024
+/** A body that has queued no more than this many bytes is never congested. */
 const SMALL_BACKLOG_BYTES = 16 * 1024
 
 /** State shared by all response bodies on a node. */
 export interface BodyPool {
   readonly scheduler: Scheduler
   readonly onError?: ErrorHandler
+  /** Above this total, bodies are congested. */
+  readonly maxBytes: number
   /** Total size of all queued messages, in bytes. */
   waitingBytes: number
 }
@@ -62,7 +61,7 @@ export class BodyWriter {
   }
 
   get congested(): boolean {
-    return this.waitingBytes > SMALL_BACKLOG_BYTES && this.#pool.waitingBytes > NODE_CONGESTED_BYTES
+    return this.waitingBytes > SMALL_BACKLOG_BYTES && this.#pool.waitingBytes > this.#pool.maxBytes
   }
 
   /** @param bytes the memory that the message occupies until it is written */

@@ -77,6 +77,7 @@ export type JsonGateway = (path: string, request: PlainRequest, response: PlainR
 export function jsonGateway(
   { protos, node }: EtcdServices,
   services: Handlers<EtcdStream & CountedCall>,
+  pool: BodyPool,
   onError: ErrorHandler,
 ): JsonGateway {
   const codec = new JsonCodec(protos)
@@ -84,7 +85,6 @@ export function jsonGateway(
   const maxBytes = Math.max(MIN_BODY_LIMIT, 2 * node.deps.maxRequestBytes + 1024 * node.deps.maxTxnOps)
   const routes = routesOf(protos)
   const responses = new JsonResponses(codec)
-  const pool: BodyPool = { scheduler: node.replica.scheduler, waitingBytes: 0, onError }
 
   /** Parses the body. For a client-streaming method, it may contain several consecutive requests. Throws JsonError. */
   async function parseRequests(text: string, route: Route, { account }: Caller): Promise<Uint8Array[]> {

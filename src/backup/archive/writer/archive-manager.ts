@@ -31,6 +31,7 @@ const MAX_STALL_MS = 60_000
 export interface ArchiveManagerDeps extends Pick<ArchiverDeps, 'author' | 'clock' | 'logger'> {
   readonly replica: Replica
   readonly dataDir: string
+  readonly maxJournalBytes: number
   /** Default: files in `dataDir`. */
   readonly journal?: JournalStore
   /** Default: real stores, compression and encryption. */
@@ -60,6 +61,10 @@ export class ArchiveManager {
     this.#file =
       deps.journal ??
       new JournalFile(deps.dataDir, (err) => deps.logger.warn({ err }, 'cannot save the archive journal'))
+  }
+
+  get journalBytes(): number {
+    return this.#journal?.bytes ?? 0
   }
 
   /** Must be called before the replica applies anything. */
@@ -203,7 +208,13 @@ export class ArchiveManager {
     const isLeaderIn = (term: number): boolean =>
       replica.status.role === 'leader' && replica.status.term === term
     const save = (page: JournalPage): void => this.#file.append(page)
-    const journalDeps = { now: () => timeOfDay(clock), replayEnd: this.#replayEnd, isLeaderIn, save }
+    const journalDeps = {
+      now: () => timeOfDay(clock),
+      replayEnd: this.#replayEnd,
+      isLeaderIn,
+      save,
+      maxBytes: this.#deps.maxJournalBytes,
+    }
     const journal = (this.#journal = new Journal(replica.machine, journalDeps, pages))
     const unsubscribe = replica.events.applied.subscribe((entry) => journal.applied(entry, replica.machine))
     const removeHold = replica.compaction.retain({

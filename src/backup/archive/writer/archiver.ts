@@ -22,7 +22,7 @@ import { findConflict, findResumePosition, hasCurrentKeys } from './resume.ts'
 import { PeriodicTask } from './periodic-task.ts'
 
 /** A segment ends with the revision that pushes the in-memory size of its records past this limit. */
-const SEGMENT_BYTES = 8 * 1024 * 1024
+export const SEGMENT_BYTES = 8 * 1024 * 1024
 const CHANGE_BYTES = 256
 
 /** The maximum interval between catalog checks. */

@@ -8,8 +8,7 @@ import type { JournalPage, Note } from './journal-file.ts'
 import { partitionPoint } from '../../../binary-search.ts'
 import { nameOf } from '../../../kv/access/identity.ts'
 
-/** The memory limit for notes, and the estimated size of one note or lease. */
-const MAX_BYTES = 24 * 1024 * 1024
+/** The estimated size of one note or lease. */
 const ITEM_BYTES = 120
 
 /**
@@ -28,6 +27,7 @@ export interface JournalDeps {
   /** The last log index when the node started. */
   readonly replayEnd: number
   readonly save: (page: JournalPage) => void
+  /** The memory limit for notes. Default: none. */
   readonly maxBytes?: number
 }
 
@@ -64,6 +64,10 @@ export class Journal {
       for (const note of notes) this.#keep(note)
     }
     this.#attach(machine)
+  }
+
+  get bytes(): number {
+    return this.#bytes
   }
 
   #attach(machine: StateMachine): void {
@@ -133,7 +137,7 @@ export class Journal {
   }
 
   #keep(note: Note): void {
-    const { maxBytes = MAX_BYTES } = this.#deps
+    const { maxBytes = Infinity } = this.#deps
     if (this.#bytes > maxBytes) this.#shrink(0.75 * maxBytes)
     this.#notes.push(note)
     if (holdsEvent(note)) this.#events.push(note)

@@ -5,7 +5,7 @@ import { type FastWrite, fastWriteOf } from './fast-write.ts'
 
 /** The maximum number and total size of the writes that a node holds. A vote has to carry all of them. */
 const MAX_WRITES = 4096
-const MAX_BYTES = 1024 * 1024
+export const MAX_BYTES = 1024 * 1024
 
 /** The maximum number of bytes of writes that a node forwards to its leader at a time. */
 const MAX_FORWARD_BYTES = 64 * 1024
