@@ -78,7 +78,7 @@ export const BUFFERS = {
     maxBytes: Infinity,
     part: 'forwarded writes',
     copies: UNLESS_LEADER,
-    whenFull: 'Writes are refused.',
+    whenFull: 'After one second, writes are refused.',
   },
   forwardStream: {
     holds: 'forwarded writes not yet sent',

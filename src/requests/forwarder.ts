@@ -36,6 +36,9 @@ const FRAME_WRITES = 4096
 /** Writes are refused while this many are waiting for the leader. */
 const MAX_WAITING = 65_536
 
+/** A burst may exceed the limit on bytes for this many milliseconds, because a healthy leader may accept all of it. */
+const MAX_BURST_MS = 1000
+
 /**
  * If this node has not applied a write this many milliseconds after the leader's response, it reports an unknown
  * outcome.
@@ -68,6 +71,8 @@ export class Forwarder {
   readonly #relayed: (request: Request) => void
   readonly #streams = new Map<NodeId, WriteStream>()
   readonly #maxBytes: number
+  /** When the forwarded writes last grew beyond that limit. */
+  #fullSince = 0
 
   /** @param relayed called for a request whose response was relayed unchanged */
   constructor(deps: ForwarderDeps, outcomes: OutcomeTracker, relayed: (request: Request) => void) {
@@ -85,11 +90,10 @@ export class Forwarder {
     const { request } = attempt
     try {
       const isClientWrite = request.method.kind === 'command' && request.caller.isNode !== true
-      if (isClientWrite && this.#outcomes.bytes >= this.#maxBytes)
-        return this.#outcomes.end(attempt)?.fail(tooBusy())
+      if (isClientWrite && this.#isBackedUp()) return this.#outcomes.end(attempt)?.fail(tooBusy())
       const isShared = isClientWrite && this.#deps.replica.peerHas(leader, FORWARD_FEATURE)
       const command = isShared ? encodeCommand(request.body as Command) : undefined
-      if (isClientWrite) this.#outcomes.count(attempt, command?.length ?? sizeOfRequest(request))
+      if (isClientWrite) this.#count(attempt, command?.length ?? sizeOfRequest(request))
       if (command === undefined || command.length > FRAME_BYTES) return this.#call(attempt, leader)
       let stream = this.#streams.get(leader)
       if (stream?.isOpen !== true || stream.isTagged !== attempt.isTagged) {
@@ -103,6 +107,16 @@ export class Forwarder {
       if (!(error instanceof WireError)) throw error
       request.fail(invalid(error.message))
     }
+  }
+
+  #isBackedUp(): boolean {
+    return this.#outcomes.bytes >= this.#maxBytes && this.#deps.clock.now() - this.#fullSince >= MAX_BURST_MS
+  }
+
+  #count(attempt: Attempt, bytes: number): void {
+    const room = this.#maxBytes - this.#outcomes.bytes
+    if (room > 0 && bytes >= room) this.#fullSince = this.#deps.clock.now()
+    this.#outcomes.count(attempt, bytes)
   }
 
   #call(attempt: Attempt, leader: NodeId): void {

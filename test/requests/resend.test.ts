@@ -356,6 +356,13 @@ describe('without a leader', () => {
     assert.deepEqual(codes, [status.UNAVAILABLE])
   })
 
+  it('a small node forwards a whole burst, because its leader may accept it', async () => {
+    const node = new Origin({ config: { memory: 256 * MIB } })
+    await node.clock.advance(5000)
+    const put = commandOf(NO_SESSION, { type: 'put', key: Buffer.from('k'), value: Buffer.alloc(MIB) })
+    assert.deepEqual(Array.from({ length: 40 }, () => node.submit(KV_METHODS.Put, {}, put)).flat(), [])
+  })
+
   for (const bytes of [MIB / 8, MIB]) {
     it(`a small node forwards 16 MiB in writes of ${bytes} bytes to a leader that hangs`, async () => {
       const node = new Origin({ config: { memory: 256 * MIB } })
