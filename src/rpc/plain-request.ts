@@ -8,6 +8,7 @@ import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
 import { INTERNAL_MESSAGE, type ErrorHandler } from '../error-handler.ts'
 import { AbortedError } from '../errors.ts'
+import { NO_BYTES } from '../wire/protobuf.ts'
 
 /**
  * A non-gRPC request. Node's `IncomingMessage` also fits this type, so handlers are independent of the HTTP version.
@@ -63,8 +64,6 @@ export async function readBody(request: PlainRequest, maxBytes: number): Promise
   }
   return Buffer.concat(chunks)
 }
-
-const NO_BYTES = new Uint8Array(0)
 
 /** A non-gRPC request received over HTTP/2, and its response. */
 export class PlainExchange implements StreamListener {

@@ -37,6 +37,7 @@ import { type ErrorHandler, rethrow } from '../error-handler.ts'
 import { internalStatus, notExecuted } from './grpc-errors.ts'
 import { sleep, systemClock } from '../clock.ts'
 import { Http1Connection } from './http1-connection.ts'
+import { NO_BYTES } from '../wire/protobuf.ts'
 
 /** A dismissed client's requests are accepted for at most this long, in milliseconds. */
 const DISMISSAL_MS = 250
@@ -265,8 +266,6 @@ function respondWithText(stream: Http2Stream, request: Headers, code: number, te
   stream.data(Buffer.from(`${text}\n`), NO_BYTES)
   return { headers() {}, data() {}, ended: () => stream.end(), closed() {} }
 }
-
-const NO_BYTES = new Uint8Array(0)
 
 /** A client's HTTP/2 connection. */
 class ClientConnection implements AcceptedConnection {

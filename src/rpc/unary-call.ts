@@ -19,6 +19,7 @@ import { refusalFor } from '../wire/error-detail.ts'
 import type { TraceContext } from '../wire/trace-context.ts'
 import { CountedCall } from './counted-call.ts'
 import type { ErrorHandler } from '../error-handler.ts'
+import { NO_BYTES } from '../wire/protobuf.ts'
 
 type Bytes = Uint8Array
 
@@ -328,5 +329,3 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
     this.reportEnd(code)
   }
 }
-
-const NO_BYTES = new Uint8Array(0)

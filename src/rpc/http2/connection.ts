@@ -20,6 +20,7 @@ import { CONNECTION_LIMITS, FloodLimit, type ConnectionLimits } from './limits.t
 import { SendQueue } from './send-queue.ts'
 import { Http2Stream, type StreamListener, type StreamOwner } from './stream.ts'
 import { describeSocketError } from '../../system-errors.ts'
+import { NO_BYTES } from '../../wire/protobuf.ts'
 
 export interface ConnectionOptions {
   /**
@@ -63,8 +64,6 @@ export interface ConnectionListener {
  * completion, but no new ones are accepted. `closed`: nothing more is sent or received.
  */
 type Stage = 'greeting' | 'open' | 'draining' | 'closed'
-
-const NO_BYTES = new Uint8Array(0)
 
 const MAX_STREAM_ID = 2 ** 31 - 1
 

@@ -3,6 +3,7 @@ import { queueMicrotask } from '../../clock.ts'
 import { DEFAULT_WINDOW, Flag, FrameType, MAX_FRAME_BYTES, MAX_WINDOW, FRAME_HEADER_BYTES } from './frames.ts'
 import { NO_TABLE, TABLE_BYTES } from './hpack.ts'
 import type { FloodLimit } from './limits.ts'
+import { NO_BYTES } from '../../wire/protobuf.ts'
 
 /** Maximum number of open streams until the server announces its own limit. */
 const INITIAL_MAX_STREAMS = 100
@@ -203,8 +204,6 @@ export class SendQueue {
  */
 const MIN_SLAB_BYTES = 512
 const MAX_SLAB_BYTES = 64 * 1024
-
-const NO_BYTES = Buffer.alloc(0)
 
 /** Payloads of at least this many bytes are passed to the socket without copying. */
 const LARGE_BYTES = 8 * 1024

@@ -2,6 +2,7 @@ import { queueMicrotask } from '../../clock.ts'
 import { ErrorCode, Flag, FrameType, MAX_FRAME_BYTES, uint32 } from './frames.ts'
 import type { Headers } from './headers.ts'
 import type { Sender, SendQueue, SendResult } from './send-queue.ts'
+import { NO_BYTES } from '../../wire/protobuf.ts'
 
 /** Receives a stream's events. They are never delivered synchronously from the stream's own methods. */
 export interface StreamListener {
@@ -52,8 +53,6 @@ interface QueuedChunk {
   /** Ends this side's half of the stream. */
   readonly last: boolean
 }
-
-const NO_BYTES = new Uint8Array(0)
 
 /** A frame with only part of a message counts as progress if it has at least this many bytes. */
 const MIN_PROGRESS_BYTES = 1024

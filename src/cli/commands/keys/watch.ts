@@ -21,8 +21,6 @@ import { BalsaError } from '../../../errors.ts'
 import { accessAdvice } from '../../output/access-advice.ts'
 import { formatRevision, jsonRevisionTime, LONG_HELP } from '../../output/revision-times.ts'
 
-const NO_BYTES = new Uint8Array(0)
-
 interface WatchCommandOptions extends NotationFlags {
   readonly fromRevision?: number
   readonly long?: boolean
@@ -129,7 +127,7 @@ async function run(
     BALSA_TIME: time?.date.toISOString() ?? '',
   }
   try {
-    const input = entry?.value ?? NO_BYTES
+    const input = entry?.value ?? new Uint8Array(0)
     return await new Job(['sh', '-c', command], { context, env, input, graceMs: flags.grace }).exited
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'E2BIG') throw error
