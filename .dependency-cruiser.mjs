@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 
 const CORE = ['kv', 'wire', 'raft']
 const REPLICA = ['replica', 'watch', 'config', 'health', ...CORE]
-const API = ['telemetry', 'requests', 'rpc', ...REPLICA]
+const API = ['coordination', 'telemetry', 'requests', 'rpc', ...REPLICA]
 
 /** The directories that each directory of `src` may import, besides itself. */
 export const LAYERS = {
@@ -14,13 +14,14 @@ export const LAYERS = {
   wire: ['raft'],
   rpc: ['wire'],
   health: ['wire'],
+  coordination: ['wire'],
   kv: ['wire', 'raft'],
   watch: ['kv', 'wire'],
   config: ['outbound', ...CORE],
   storage: CORE,
   transport: ['rpc', 'wire', 'raft'],
-  client: ['health', 'rpc', 'wire'],
-  replica: ['transport', 'storage', 'config', 'watch', 'health', ...CORE],
+  client: ['coordination', 'health', 'rpc', 'wire'],
+  replica: ['coordination', 'transport', 'storage', 'config', 'watch', 'health', ...CORE],
   requests: ['transport', 'rpc', ...REPLICA],
   backup: ['outbound', 'replica', 'storage', ...CORE],
   telemetry: ['requests', 'transport', 'rpc', ...REPLICA],

@@ -1,10 +1,10 @@
 // Watch clients for both APIs. They share the CPUs with the server, so they decode only what they check.
 import { ClientStream } from '../src/rpc/client-stream.ts'
 import type { DialedConnection } from '../src/rpc/dialed-connection.ts'
-import { Reader, Writer } from '../src/wire/protobuf.ts'
-import { prefixEnd } from '../src/wire/range.ts'
+import { Reader, Writer } from '../src/wire/encoding/protobuf.ts'
+import { prefixEnd } from '../src/wire/keys/range.ts'
 import { watchMethod } from '../src/wire/services.ts'
-import { watchRequest, watchResponse } from '../src/wire/watch.ts'
+import { watchRequest, watchResponse } from '../src/wire/keys/watch.ts'
 import type { Api } from './clusters/cluster.ts'
 
 export interface WatchListener {

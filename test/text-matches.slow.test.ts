@@ -7,7 +7,7 @@ import { textMatches } from './support/text-matches.ts'
 const SOURCE = new URL('../src/', import.meta.url)
 
 /** Reads the messages of older nodes. */
-const LEGACY_PARSER = 'wire/legacy-reasons.ts'
+const LEGACY_PARSER = 'wire/errors/legacy-reasons.ts'
 
 /** The number of matches in each file, and what they read. None depends on the wording of one of Balsa's messages. */
 const EXCEPTIONS: Readonly<Record<string, readonly [count: number, what: string]>> = {
@@ -18,7 +18,7 @@ const EXCEPTIONS: Readonly<Record<string, readonly [count: number, what: string]
   'cli/backup/key-files.ts': [1, "age-keygen's output"],
   'cli/failure.ts': [2, "Node's and Commander's errors"],
   'cli/input/import/nested.ts': [3, "V8's JSON errors"],
-  'client/arguments.ts': [1, "JavaScript's text for an object"],
+  'client/calls/arguments.ts': [1, "JavaScript's text for an object"],
   'console/ui/keys/editor.tsx': [1, "the period after a parser's error"],
   'console/ui/keys/formats.ts': [1, "the YAML parser's errors"],
   'server/ports.ts': [1, "Linux's /proc/self/limits"],
@@ -37,7 +37,7 @@ const EXCEPTIONS: Readonly<Record<string, readonly [count: number, what: string]
   'cli/cluster/local-cluster.ts': [1, 'line breaks'],
   'cli/commands/tools/completion.ts': [1, 'whitespace'],
   'cli/run.ts': [1, "the semicolon that ends a command's summary"],
-  'client/composite-call.ts': [1, 'a quoted cause, to remove its prefix'],
+  'client/calls/composite-call.ts': [1, 'a quoted cause, to remove its prefix'],
   'console/ui/cluster/page.tsx': [1, 'backticks around code'],
   'server/joiner.ts': [1, 'numbers, to log a repeated message once'],
 }

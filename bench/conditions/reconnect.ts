@@ -1,7 +1,7 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
-import { dialTls } from '../../src/client/credentials.ts'
+import { dialTls } from '../../src/client/access/credentials.ts'
 import { type Cluster, keyName } from '../clusters/cluster.ts'
 import { PeakMemory, usageOf } from '../processes.ts'
 import type { BystanderPut } from './bystander.ts'

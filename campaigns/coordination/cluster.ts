@@ -8,7 +8,7 @@ import { type FaultKind, FaultsError, LocalTarget, randomSchedule } from '../../
 import { Injector } from '../../src/tools/chaos/injector.ts'
 import type { Action } from '../../src/tools/chaos/steps.ts'
 import { type NodeView, Watcher } from '../../src/tools/chaos/watcher.ts'
-import { grpcConnector } from '../../src/client/grpc-connector.ts'
+import { grpcConnector } from '../../src/client/network/grpc-connector.ts'
 import { systemClock } from '../../src/clock.ts'
 import { until } from '../../test/support/until.ts'
 

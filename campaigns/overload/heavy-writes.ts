@@ -75,7 +75,7 @@ async function transactUnderQuota(client: BalsaClient, { address, scale }: Targe
     if: items.map(() => ({ prefix: 'limited/jobs/', exists: false })),
     then: [{ put: 'limited/done', value: 'yes' }],
   }
-  const { setLimit } = await import('../../src/client/operator-call.ts')
+  const { setLimit } = await import('../../src/client/admin/operator-call.ts')
   const quota = { prefix: Buffer.from('limited/'), maxBytes: 0, maxKeys: 100_000, mode: 'enforce' } as const
   const options = { endpoints: [address], timeoutMs: TIMEOUT_MS }
   await setLimit({ action: 'setQuota', quota }, options)

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { ReadFrom } from '../../src/client/arguments.ts'
+import type { ReadFrom } from '../../src/client/calls/arguments.ts'
 import type { BalsaClient } from '../../src/client/client.ts'
 import type { NodeId } from '../../src/raft/types.ts'
 import { Outcome } from '../../test/support/manual-clock.ts'

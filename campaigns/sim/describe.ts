@@ -1,7 +1,7 @@
 import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import type { Input, Output } from '../../src/raft/boundary.ts'
 import type { Message } from '../../src/raft/messages.ts'
-import { decodeCommand } from '../../src/wire/command.ts'
+import { decodeCommand } from '../../src/wire/log/command.ts'
 import type { ClientRequest, Outcome } from './workload/operation.ts'
 
 /** Describes a message in the Raft paper's terms. `3/1` is the entry, or position, with index 3 and term 1. */

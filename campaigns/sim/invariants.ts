@@ -1,5 +1,5 @@
-import { decodeServerFrame } from '../../src/wire/frames.ts'
-import { decodeLogState, type LogState } from '../../src/wire/log-state.ts'
+import { decodeServerFrame } from '../../src/wire/exchange/frames.ts'
+import { decodeLogState, type LogState } from '../../src/wire/log/log-state.ts'
 import { STATE_KEY } from '../../src/storage/log/log-records.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { canDecide } from '../../test/raft/support/majorities.ts'

@@ -1,8 +1,8 @@
-import { revisionAtPoint } from '../../src/client/times.ts'
+import { revisionAtPoint } from '../../src/client/keys/times.ts'
 import { Level } from '../../src/kv/feature-level.ts'
 import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
-import { isApproximate, spanOf, STAMP_VALID_MS, type TimeSpan } from '../../src/wire/times.ts'
+import { isApproximate, spanOf, STAMP_VALID_MS, type TimeSpan } from '../../src/wire/keys/times.ts'
 import type { Settings } from './settings.ts'
 
 /** The documentation allows a read as of a time to include writes up to this much later, if it is flagged. */

@@ -1,4 +1,4 @@
-import type { RangeQuery } from '../../src/wire/range.ts'
+import type { RangeQuery } from '../../src/wire/keys/range.ts'
 import type { LiveRows } from '../../src/kv/rows/row-directory.ts'
 import type { RetentionPolicy } from '../../src/kv/history/retention.ts'
 import type {
@@ -24,7 +24,7 @@ import type {
   TransportHandler,
 } from '../../src/transport/transport.ts'
 import type { MessageListener, MessageStream } from '../../src/rpc/message-stream.ts'
-import type { TimesQuery } from '../../src/wire/times.ts'
+import type { TimesQuery } from '../../src/wire/keys/times.ts'
 
 export interface MachineWatcher {
   applied(entry: LogEntry, result: ApplyResult, hash: string): void

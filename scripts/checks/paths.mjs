@@ -19,19 +19,13 @@ const BUILD = [
 const IMAGE = ['Dockerfile', '.dockerignore', 'docker/ready.sh']
 
 const CONSENSUS = ['src/raft/', 'src/replica/']
-const STORE = [...CONSENSUS, 'src/kv/', 'src/storage/', 'src/wire/']
+const STORE = [...CONSENSUS, 'src/kv/', 'src/storage/', 'src/wire/', 'src/coordination/']
 const REQUEST_PATH = ['src/client/', 'src/api/balsa/', 'src/requests/', 'src/transport/']
 const ON_DISK = ['src/storage/', 'src/kv/rows/', 'src/kv/layout.ts', 'src/replica/state/']
 const DURABILITY = [...ON_DISK, 'src/replica/driver.ts', 'src/replica/writes/']
 const HEALTH = ['src/health/', 'src/replica/health/']
 const MEMBERSHIP = ['src/replica/membership/', 'src/replica/peers/', 'src/server/**/*join*']
-const LEASES = [
-  'src/kv/leases.ts',
-  'src/replica/leases/',
-  'src/client/lease*',
-  'src/client/locks.ts',
-  'src/client/queue.ts',
-]
+const LEASES = ['src/kv/leases.ts', 'src/replica/leases/', 'src/client/leases/', 'src/client/locks/']
 const RECOVERY = ['src/backup/', 'src/standby/']
 const RECOVERY_COMMANDS = ['src/cli/backup/', 'src/cli/commands/backup/']
 const SCHEDULING = [
@@ -159,9 +153,9 @@ export const PATHS = {
     'bench/failover/client/',
     'src/replica/lifecycle/',
     'src/client/dispatch/',
-    'src/client/watch.ts',
-    'src/client/feed-stream.ts',
-    'src/client/operator-call.ts',
+    'src/client/watches/watch.ts',
+    'src/client/watches/feed-stream.ts',
+    'src/client/admin/operator-call.ts',
     'examples/',
     '!examples/service/',
   ],
@@ -171,8 +165,8 @@ export const PATHS = {
     'campaigns/compat/proxy-recipes.ts',
     'docs/deploy.md',
     'src/client/dispatch/',
-    'src/client/feed-stream.ts',
-    'src/client/cluster-call.ts',
+    'src/client/watches/feed-stream.ts',
+    'src/client/network/cluster-call.ts',
   ],
   'compare-etcd': ['campaigns/compare-etcd/', ...ETCD_API, 'src/kv/', 'src/watch/'],
   'move-etcd': ['campaigns/move-etcd/', ...RECOVERY_COMMANDS, 'src/backup/etcd-snapshot/'],
@@ -273,9 +267,9 @@ export const PATHS = {
   'kubernetes-token-rotation': [
     ...KUBERNETES,
     'src/requests/issuers/',
-    'src/client/credentials.ts',
-    'src/client/token-renewal.ts',
-    'src/client/renewing-runtime.ts',
+    'src/client/access/credentials.ts',
+    'src/client/access/token-renewal.ts',
+    'src/client/access/renewing-runtime.ts',
     'src/outbound/',
   ],
   // Of these, only the files that a mutant or its catcher depends on select it; see parts.mjs.

@@ -289,7 +289,7 @@ async function bundleStoreCommands(dist) {
     outfile: 'cli/store-commands.cjs',
     bundle: true,
     packages: 'external',
-    external: ['./server/node.js', './client/backup.js'],
+    external: ['./server/node.js', './client/admin/backup.js'],
     plugins: [withoutCommands()],
     banner: { js: '(function (module, require) {' },
     footer: { js: '})' },

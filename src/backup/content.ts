@@ -1,4 +1,4 @@
-import type { BackupHead } from '../wire/cluster.ts'
+import type { BackupHead } from '../wire/admin/cluster.ts'
 import {
   nullDestination,
   StateBuilder,

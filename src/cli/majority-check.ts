@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ClusterStatus } from '../client/status.ts'
+import type { ClusterStatus } from '../client/admin/status.ts'
 import { diagnosisOf, InvalidArgumentError, UnavailableError } from '../errors.ts'
 import { isRunning } from '../health/missing-status.ts'
 import type { CliClient } from './context.ts'

@@ -6,7 +6,7 @@ import { escapeField } from './output/escape.ts'
 import { endpointsWarning, globalOptions, type GlobalOptions } from './global-options.ts'
 import type { EndedCall } from '../client/monitoring/hooks.ts'
 import type { Logger } from '../client/monitoring/reporter.ts'
-import type { ClusterStatus } from '../client/status.ts'
+import type { ClusterStatus } from '../client/admin/status.ts'
 import { checkMajority } from './majority-check.ts'
 import { checkPrefixes } from './mistakes.ts'
 

@@ -1,8 +1,8 @@
-import type { CallOptions, FastOptions, LeaseOptions, Pairs } from './arguments.ts'
+import type { CallOptions, FastOptions, LeaseOptions, Pairs } from './calls/arguments.ts'
 import type { BalsaClient } from './client.ts'
-import type { Change, Child, Entry, OwnBytes } from './results.ts'
-import type { Scan } from './scan.ts'
-import type { Exactly, OutcomeOf, ResultFor, TransactionBody, TransactionResult } from './transaction.ts'
+import type { Change, Child, Entry, OwnBytes } from './calls/results.ts'
+import type { Scan } from './keys/scan.ts'
+import type { Exactly, OutcomeOf, ResultFor, TransactionBody, TransactionResult } from './keys/transaction.ts'
 
 /* eslint-disable @typescript-eslint/no-unused-vars -- Without matching type parameters on all overloads, TypeScript
    cannot infer the parameters of a function that implements a method. */

@@ -2,7 +2,7 @@ import { readFile } from 'node:fs/promises'
 import type { Clock } from '../clock.ts'
 import { type HttpOptions, sendRequest } from '../outbound/http-request.ts'
 import { proxyFor } from '../outbound/proxy.ts'
-import { isSecureUrl, type Issuer } from '../wire/issuers.ts'
+import { isSecureUrl, type Issuer } from '../wire/access/issuers.ts'
 
 const TIMEOUT_MS = 4000
 const MAX_DOCUMENT_BYTES = 1024 * 1024

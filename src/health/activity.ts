@@ -1,6 +1,6 @@
 // The load figures that `balsa top`, `balsa clients` and the console share.
 import { formatBytes, formatCount } from '../format.ts'
-import type { NodeActivity } from '../wire/cluster.ts'
+import type { NodeActivity } from '../wire/admin/cluster.ts'
 
 /** How long a node retains its activity samples, in milliseconds. */
 export const ACTIVITY_RETENTION_MS = 300_000

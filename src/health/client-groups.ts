@@ -1,4 +1,4 @@
-import type { ClientInfo } from '../wire/clients.ts'
+import type { ClientInfo } from '../wire/admin/clients.ts'
 import { loadAmong } from './activity.ts'
 
 /** The sum of a client's connections, with the id of the first. */

@@ -1,4 +1,4 @@
-import { conditionFromHealth } from '../wire/legacy-reasons.ts'
+import { conditionFromHealth } from '../wire/errors/legacy-reasons.ts'
 import type { Finding } from './findings.ts'
 import { type Condition, type ConditionKind, isShownInHealth, ruleOf, textOf } from './conditions.ts'
 import {

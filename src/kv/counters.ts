@@ -1,6 +1,6 @@
-import { type ErrorDetail, invalid } from '../wire/error-detail.ts'
-import type { IncrementOperation } from '../wire/operations.ts'
-import type { OutOfBounds } from '../wire/transaction.ts'
+import { type ErrorDetail, invalid } from '../wire/errors/error-detail.ts'
+import type { IncrementOperation } from '../wire/keys/operations.ts'
+import type { OutOfBounds } from '../wire/keys/transaction.ts'
 import type { Step } from '../wire/types.ts'
 import type { KeyReader } from './key-space.ts'
 

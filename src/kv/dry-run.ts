@@ -1,5 +1,5 @@
-import type { KeyRange } from '../wire/range.ts'
-import { keyString, lowerBound } from '../wire/transaction.ts'
+import type { KeyRange } from '../wire/keys/range.ts'
+import { keyString, lowerBound } from '../wire/keys/transaction.ts'
 import type { Step } from '../wire/types.ts'
 import type { KeySpace } from './key-space.ts'
 import type { KeyEntry } from './types.ts'

@@ -1,7 +1,7 @@
-import { bytes, list, message, optional, uint } from '../wire/codec.ts'
-import { leaseId } from '../wire/leases.ts'
-import type { EventRange, ArchiveAndStandby } from '../wire/archive-and-standby.ts'
-import { noItemLimit, hasEvent, type RecordedLease, recordedLease } from '../wire/revision-record.ts'
+import { bytes, list, message, optional, uint } from '../wire/encoding/codec.ts'
+import { leaseId } from '../wire/keys/leases.ts'
+import type { EventRange, ArchiveAndStandby } from '../wire/recovery/archive-and-standby.ts'
+import { noItemLimit, hasEvent, type RecordedLease, recordedLease } from '../wire/recovery/revision-record.ts'
 import { Level } from './feature-level.ts'
 import {
   checkSeal,

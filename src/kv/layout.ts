@@ -2,8 +2,8 @@ import { crc32 } from 'node:zlib'
 import { DamagedDataError, WrongDirectoryError } from '../errors.ts'
 import type { IndexedConfiguration } from '../raft/configuration.ts'
 import { LOG_START, type LogPosition } from '../raft/types.ts'
-import { configurationCodec } from '../wire/configuration.ts'
-import { Reader, WireError, Writer } from '../wire/protobuf.ts'
+import { configurationCodec } from '../wire/log/configuration.ts'
+import { Reader, WireError, Writer } from '../wire/encoding/protobuf.ts'
 import { assertKnownLevel, isNewer } from './feature-level.ts'
 import { Lineage } from './history/lineage.ts'
 import { AccessControl } from './access/access-control.ts'
@@ -12,8 +12,8 @@ import {
   type ArchiveAndStandby,
   archiveAndStandbyState,
   NO_ARCHIVE_OR_STANDBY,
-} from '../wire/archive-and-standby.ts'
-import { bool, message, uint } from '../wire/codec.ts'
+} from '../wire/recovery/archive-and-standby.ts'
+import { bool, message, uint } from '../wire/encoding/codec.ts'
 
 /**
  * The first byte of each key in the state store: `c` plus an id for a client session, `d` plus a revision for a page of

@@ -4,10 +4,10 @@ import type { KvLimits } from './limits.ts'
 import { SetHash, ElementKind } from './set-hash.ts'
 import { SortedIds } from './sorted-ids.ts'
 import type { StateChange, StateReader, HeldLease, LeaseListener } from './types.ts'
-import { type ErrorDetail, invalid, refusal, refusalFor } from '../wire/error-detail.ts'
-import { type LeaseOwner, leaseOwner } from '../wire/leases.ts'
-import { bytesFieldSize, type Reader, Writer } from '../wire/protobuf.ts'
-import type { RecordedLease } from '../wire/revision-record.ts'
+import { type ErrorDetail, invalid, refusal, refusalFor } from '../wire/errors/error-detail.ts'
+import { type LeaseOwner, leaseOwner } from '../wire/keys/leases.ts'
+import { bytesFieldSize, type Reader, Writer } from '../wire/encoding/protobuf.ts'
+import type { RecordedLease } from '../wire/recovery/revision-record.ts'
 
 /**
  * Each key counts for this many bytes on top of its length, so that a lease's size limit also bounds its number of

@@ -1,7 +1,7 @@
-import type { AccessChange } from '../wire/access-control.ts'
-import { type ErrorDetail, invalid } from '../wire/error-detail.ts'
-import { keyString } from '../wire/transaction.ts'
-import type { Limits, Quota, RateLimit } from '../wire/limits.ts'
+import type { AccessChange } from '../wire/access/access-control.ts'
+import { type ErrorDetail, invalid } from '../wire/errors/error-detail.ts'
+import { keyString } from '../wire/keys/transaction.ts'
+import type { Limits, Quota, RateLimit } from '../wire/access/limits.ts'
 
 export const NO_LIMITS: Limits = Object.freeze({ quotas: [], rateLimits: [] })
 

@@ -1,4 +1,4 @@
-import { LONG_LEASE_MS } from '../wire/leases.ts'
+import { LONG_LEASE_MS } from '../wire/keys/leases.ts'
 import { MIB } from '../units.ts'
 
 /**

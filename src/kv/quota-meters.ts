@@ -1,6 +1,6 @@
-import type { Quota, QuotaUsage } from '../wire/limits.ts'
-import { type KeyRange, prefixEnd } from '../wire/range.ts'
-import { keyString } from '../wire/transaction.ts'
+import type { Quota, QuotaUsage } from '../wire/access/limits.ts'
+import { type KeyRange, prefixEnd } from '../wire/keys/range.ts'
+import { keyString } from '../wire/keys/transaction.ts'
 import type { LongWork } from './long-work.ts'
 import { partitionPoint } from '../binary-search.ts'
 

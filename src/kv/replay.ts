@@ -1,12 +1,12 @@
-import { type ErrorDetail, invalid } from '../wire/error-detail.ts'
+import { type ErrorDetail, invalid } from '../wire/errors/error-detail.ts'
 import type {
   ArchiveAndStandby,
   ArchiveOrStandbyChange,
   ArchiveOrStandbyChangeOf,
-} from '../wire/archive-and-standby.ts'
-import { WireError } from '../wire/protobuf.ts'
-import type { RecordedChange, RecordedLease, RevisionRecord } from '../wire/revision-record.ts'
-import { keyString } from '../wire/transaction.ts'
+} from '../wire/recovery/archive-and-standby.ts'
+import { WireError } from '../wire/encoding/protobuf.ts'
+import type { RecordedChange, RecordedLease, RevisionRecord } from '../wire/recovery/revision-record.ts'
+import { keyString } from '../wire/keys/transaction.ts'
 import type { EventLog } from './event-log.ts'
 import type { Compaction } from './history/compaction.ts'
 import { Lineage } from './history/lineage.ts'
@@ -23,7 +23,7 @@ import {
   revisionAfter,
   sourcesOf,
 } from './succession.ts'
-import { isValidSpan } from '../wire/times.ts'
+import { isValidSpan } from '../wire/keys/times.ts'
 
 /** The TTL for a lease that ended before its TTL could be looked up. Too long does less harm than too short. */
 export const UNKNOWN_TTL_MS = 24 * 3_600_000

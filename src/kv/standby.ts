@@ -1,6 +1,6 @@
-import { type ErrorDetail, refusal, refusalFor } from '../wire/error-detail.ts'
-import type { ArchiveAndStandby } from '../wire/archive-and-standby.ts'
-import { isTokenLease } from '../wire/token.ts'
+import { type ErrorDetail, refusal, refusalFor } from '../wire/errors/error-detail.ts'
+import type { ArchiveAndStandby } from '../wire/recovery/archive-and-standby.ts'
+import { isTokenLease } from '../wire/access/token.ts'
 import type { Operation, Step } from '../wire/types.ts'
 import type { HeldLease } from './types.ts'
 

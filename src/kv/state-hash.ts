@@ -7,7 +7,7 @@ import type { Lineage } from './history/lineage.ts'
 import type { AccessControl } from './access/access-control.ts'
 import { decodeSession } from './sessions.ts'
 import { ElementKind, SetHash } from './set-hash.ts'
-import { archiveAndStandbyState } from '../wire/archive-and-standby.ts'
+import { archiveAndStandbyState } from '../wire/recovery/archive-and-standby.ts'
 
 /** The state that replicas share, apart from their keys, sessions and leases. */
 export type StorePosition = Pick<

@@ -1,4 +1,4 @@
-import type { StandbyState } from '../wire/archive-and-standby.ts'
+import type { StandbyState } from '../wire/recovery/archive-and-standby.ts'
 import type { ClusterRef } from '../wire/types.ts'
 import { type Ancestor, Lineage } from './history/lineage.ts'
 

@@ -2,7 +2,7 @@ import type { Input, Output, RoleStatus } from '../raft/boundary.ts'
 import type { LogEntry } from '../raft/types.ts'
 import type { StopError } from '../errors.ts'
 import type { ApplyResult } from '../kv/types.ts'
-import type { Holding } from '../wire/fast-writes.ts'
+import type { Holding } from '../wire/exchange/fast-writes.ts'
 import { type ErrorHandler, guarded, rethrow } from '../error-handler.ts'
 
 /**

@@ -1,11 +1,11 @@
 import type { CommandResult, Operation, PastRead, StateMachine } from '../kv/types.ts'
 import type { FastWrite } from './writes/nilext/fast-write.ts'
 import type { EntryKind, LogIndex, Proposal } from '../raft/types.ts'
-import type { ErrorDetail } from '../wire/error-detail.ts'
-import type { Holding } from '../wire/fast-writes.ts'
-import type { ReadResponse, ReadRequest } from '../wire/reads.ts'
+import type { ErrorDetail } from '../wire/errors/error-detail.ts'
+import type { Holding } from '../wire/exchange/fast-writes.ts'
+import type { ReadResponse, ReadRequest } from '../wire/keys/reads.ts'
 import type { CallerIdentity } from '../kv/access/identity.ts'
-import type { WriteTag } from '../wire/write-tag.ts'
+import type { WriteTag } from '../wire/log/write-tag.ts'
 
 /**
  * The replica's view of a request. Exactly one of `succeed` and `fail` is called, exactly once. It is not a promise,

@@ -2,7 +2,7 @@ import { formatMebibytes } from '../format.ts'
 import type { LeaderHint } from '../errors.ts'
 import type { RoleStatus } from '../raft/boundary.ts'
 import type { NodeId } from '../raft/types.ts'
-import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
+import { type ErrorDetail, refusal } from '../wire/errors/error-detail.ts'
 
 /** Returns a node's client address, or '' if it has not announced one yet. */
 export type LeaderLookup = (id: NodeId) => string

@@ -10,7 +10,7 @@ import type { ServingGuard } from './peers/serving-guard.ts'
 import type { SpaceGuard } from './health/disk-space.ts'
 import type { CurrentState } from './state/current-state.ts'
 import { READ_INDEX_FEATURE, READ_PIPELINE_FEATURE } from '../transport/hello.ts'
-import { type ErrorDetail, levelHeld } from '../wire/error-detail.ts'
+import { type ErrorDetail, levelHeld } from '../wire/errors/error-detail.ts'
 import type { NodeId } from '../raft/types.ts'
 import type { KeptResponses } from './health/kept-responses.ts'
 

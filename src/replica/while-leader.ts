@@ -1,6 +1,6 @@
 import type { StateMachine } from '../kv/types.ts'
 import type { RoleStatus } from '../raft/boundary.ts'
-import type { ArchiveAndStandby } from '../wire/archive-and-standby.ts'
+import type { ArchiveAndStandby } from '../wire/recovery/archive-and-standby.ts'
 import type { ReplicaEvents } from './events.ts'
 
 /** The parts of a replica that reveal whether it leads. */

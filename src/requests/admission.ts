@@ -1,6 +1,6 @@
 import { sleep } from '../clock.ts'
 import type { Caller } from '../rpc/message-stream.ts'
-import type { ErrorDetail } from '../wire/error-detail.ts'
+import type { ErrorDetail } from '../wire/errors/error-detail.ts'
 import type { Callers } from './callers.ts'
 import type { Account } from './rate-limits/account.ts'
 import type { RateLimiter } from './rate-limits/limiter.ts'

@@ -13,7 +13,7 @@ import type { Caller } from '../rpc/message-stream.ts'
 import { Priority, type Scheduler } from '../scheduler.ts'
 import { type Steps, Task } from '../watch/task.ts'
 import type { WatchGuard } from '../watch/watches.ts'
-import { type ErrorDetail, INTERNAL_ERROR, refusal } from '../wire/error-detail.ts'
+import { type ErrorDetail, INTERNAL_ERROR, refusal } from '../wire/errors/error-detail.ts'
 import type { Callers } from './callers.ts'
 
 /** The interval at which idle calls are checked, and an undecided check is repeated. */

@@ -8,10 +8,15 @@ import type { CallListener } from '../rpc/channel.ts'
 import type { MessageListener, MessageStream, StreamStatus } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
 import { FORWARD_FEATURE } from '../transport/hello.ts'
-import { encodeCommand } from '../wire/command.ts'
-import { type ErrorDetail, errorIn, invalid } from '../wire/error-detail.ts'
-import { type ClientRequest, decodeServerFrame, encodeClientFrame, type ServerFrame } from '../wire/frames.ts'
-import { WireError } from '../wire/protobuf.ts'
+import { encodeCommand } from '../wire/log/command.ts'
+import { type ErrorDetail, errorIn, invalid } from '../wire/errors/error-detail.ts'
+import {
+  type ClientRequest,
+  decodeServerFrame,
+  encodeClientFrame,
+  type ServerFrame,
+} from '../wire/exchange/frames.ts'
+import { WireError } from '../wire/encoding/protobuf.ts'
 import { forwardMethod, taggedPath } from '../wire/services.ts'
 import type { Command } from '../wire/types.ts'
 import { type PeerChannels, unreachableError } from './peer-channels.ts'

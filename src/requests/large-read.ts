@@ -2,7 +2,7 @@ import type { Clock, Timer } from '../clock.ts'
 import type { LocalRead } from '../replica/pending.ts'
 import { tooBusy } from '../replica/refusals.ts'
 import type { BudgetUser, ResponseBudget } from '../rpc/response-budget.ts'
-import { type ReadResponse, readResultSize } from '../wire/reads.ts'
+import { type ReadResponse, readResultSize } from '../wire/keys/reads.ts'
 import type { Pacing, BudgetSlot, Request } from './request.ts'
 
 /** The size of a full page with the default limits. */

@@ -5,7 +5,7 @@ import { grpcError } from '../rpc/grpc-errors.ts'
 import type { StreamStatus } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
 import type { CallStatus } from '../rpc/trailers.ts'
-import { type ErrorDetail, errorIn, refusal } from '../wire/error-detail.ts'
+import { type ErrorDetail, errorIn, refusal } from '../wire/errors/error-detail.ts'
 import type { UnaryMethod } from '../wire/services.ts'
 import { type Clock, systemClock } from '../clock.ts'
 

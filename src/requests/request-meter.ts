@@ -1,6 +1,6 @@
 import { DurationHistogram } from '../clock.ts'
 import { GRPC_STATUS, type ErrorCode } from '../errors.ts'
-import type { ErrorDetail } from '../wire/error-detail.ts'
+import type { ErrorDetail } from '../wire/errors/error-detail.ts'
 import { COMMANDS } from '../wire/commands/table.ts'
 
 /** The methods of `balsa.v1.Kv`. A request on an `Exchange` stream is counted as the equivalent unary call. */

@@ -1,6 +1,6 @@
 import { KIB } from '../units.ts'
-import { commandSize } from '../wire/command.ts'
-import { WireError } from '../wire/protobuf.ts'
+import { commandSize } from '../wire/log/command.ts'
+import { WireError } from '../wire/encoding/protobuf.ts'
 import type { Command } from '../wire/types.ts'
 import type { Request } from './request.ts'
 

@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../clock.ts'
 import type { Replica } from '../replica/replica.ts'
-import type { ErrorDetail } from '../wire/error-detail.ts'
+import type { ErrorDetail } from '../wire/errors/error-detail.ts'
 import type { Request } from './request.ts'
 import { STALE_NODE, tooBusy } from '../replica/refusals.ts'
 import { type QueuedRequest, RequestQueue, sizeOfRequest } from './request-queue.ts'

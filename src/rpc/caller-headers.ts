@@ -2,8 +2,8 @@ import type { Socket } from 'node:net'
 import type { Headers } from './http2/headers.ts'
 import type { Field } from './http2/hpack.ts'
 import type { Caller } from './message-stream.ts'
-import { type TraceContext, validTrace } from '../wire/trace-context.ts'
-import type { WriteTag } from '../wire/write-tag.ts'
+import { type TraceContext, validTrace } from '../wire/exchange/trace-context.ts'
+import type { WriteTag } from '../wire/log/write-tag.ts'
 
 /** Names the client on whose behalf a node forwards a call. */
 const CALLER_HEADER = 'balsa-caller'

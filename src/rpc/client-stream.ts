@@ -8,7 +8,7 @@ import type { Field } from './http2/hpack.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
 import { MessageReader, MessageWriter, type MessageReceiver } from './message-framing.ts'
 import { status, statusName } from './status.ts'
-import { DIAGNOSIS_TRAILER, receivedDiagnosis } from '../wire/error-detail.ts'
+import { DIAGNOSIS_TRAILER, receivedDiagnosis } from '../wire/errors/error-detail.ts'
 
 export interface CallOptions {
   /** Maximum size of a received message, in bytes. Default: no limit. */

@@ -1,5 +1,5 @@
 import { GRPC_STATUS } from '../errors.ts'
-import { encodeErrorDetail, ERROR_TRAILER, type ErrorDetail } from '../wire/error-detail.ts'
+import { encodeErrorDetail, ERROR_TRAILER, type ErrorDetail } from '../wire/errors/error-detail.ts'
 import { status } from './status.ts'
 import type { CallStatus } from './trailers.ts'
 import { INTERNAL_MESSAGE } from '../error-handler.ts'

@@ -1,4 +1,4 @@
-import { NO_BYTES } from '../wire/protobuf.ts'
+import { NO_BYTES } from '../wire/encoding/protobuf.ts'
 import type { Http2Stream } from './http2/stream.ts'
 
 /** Every message starts with a compression flag and a four-byte length (gRPC over HTTP/2, "Requests"). */

@@ -2,7 +2,7 @@ import type { ClientAccount } from './client-accounts.ts'
 import { status } from './status.ts'
 import type { Span, TracedCaller } from './tracer.ts'
 import type { Diagnosis } from '../errors.ts'
-import type { WriteTag } from '../wire/write-tag.ts'
+import type { WriteTag } from '../wire/log/write-tag.ts'
 
 /**
  * One end of a bidirectional gRPC stream. Methods never throw, even if the stream is closed, and never deliver events

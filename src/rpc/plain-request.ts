@@ -8,7 +8,7 @@ import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
 import { INTERNAL_MESSAGE, type ErrorHandler } from '../error-handler.ts'
 import { AbortedError } from '../errors.ts'
-import { NO_BYTES } from '../wire/protobuf.ts'
+import { NO_BYTES } from '../wire/encoding/protobuf.ts'
 
 /**
  * A non-gRPC request. Node's `IncomingMessage` also fits this type, so handlers are independent of the HTTP version.

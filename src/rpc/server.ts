@@ -37,7 +37,7 @@ import { type ErrorHandler, rethrow } from '../error-handler.ts'
 import { internalStatus, notExecuted } from './grpc-errors.ts'
 import { sleep, systemClock } from '../clock.ts'
 import { Http1Connection } from './http1-connection.ts'
-import { NO_BYTES } from '../wire/protobuf.ts'
+import { NO_BYTES } from '../wire/encoding/protobuf.ts'
 
 /** A dismissed client's requests are accepted for at most this long, in milliseconds. */
 const DISMISSAL_MS = 250

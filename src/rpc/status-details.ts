@@ -1,6 +1,6 @@
 // gRPC's standard error details: google/rpc/status.proto and error_details.proto of github.com/googleapis/googleapis.
-import { bytes, list, message, string, uint } from '../wire/codec.ts'
-import type { ErrorDetail } from '../wire/error-detail.ts'
+import { bytes, list, message, string, uint } from '../wire/encoding/codec.ts'
+import type { ErrorDetail } from '../wire/errors/error-detail.ts'
 import { status, statusName } from './status.ts'
 
 export const STATUS_DETAILS_TRAILER = 'grpc-status-details-bin'

@@ -1,4 +1,4 @@
-import type { TraceContext } from '../wire/trace-context.ts'
+import type { TraceContext } from '../wire/exchange/trace-context.ts'
 
 /** Records traces. This is an interface so that a node without tracing never loads OpenTelemetry. */
 export interface Tracer {

@@ -4,7 +4,7 @@ import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { StreamStatus } from './message-stream.ts'
 import { status } from './status.ts'
 import { encodeStatusDetails, STATUS_DETAILS_TRAILER } from './status-details.ts'
-import { DIAGNOSIS_TRAILER, type ErrorDetail } from '../wire/error-detail.ts'
+import { DIAGNOSIS_TRAILER, type ErrorDetail } from '../wire/errors/error-detail.ts'
 
 /** The part of grpc-js's `Metadata` that a response needs. Loading that package would cost every node about 3 MB. */
 export interface Metadata {

@@ -15,11 +15,11 @@ import {
 import { status } from './status.ts'
 import { startTimer } from './timeouts.ts'
 import { RESPONSE_HEADERS, OK_TRAILERS, trailersOnly, trailers, type CallStatus } from './trailers.ts'
-import { refusalFor } from '../wire/error-detail.ts'
-import type { TraceContext } from '../wire/trace-context.ts'
+import { refusalFor } from '../wire/errors/error-detail.ts'
+import type { TraceContext } from '../wire/exchange/trace-context.ts'
 import { CountedCall } from './counted-call.ts'
 import type { ErrorHandler } from '../error-handler.ts'
-import { NO_BYTES } from '../wire/protobuf.ts'
+import { NO_BYTES } from '../wire/encoding/protobuf.ts'
 
 type Bytes = Uint8Array
 

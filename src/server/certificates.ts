@@ -1,6 +1,6 @@
 import type { NodeConfig } from '../config/config.ts'
 import { TlsAcceptor, type ClientAuthMode } from '../rpc/tls/acceptor.ts'
-import type { CertificateStatus } from '../wire/cluster.ts'
+import type { CertificateStatus } from '../wire/admin/cluster.ts'
 import { Credentials, type CertificateFiles, type CredentialsDeps } from '../rpc/tls/credentials.ts'
 
 /** A port's certificates and its TLS acceptor. */

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import type { ImmediateLogin } from '../client/credentials.ts'
+import type { ImmediateLogin } from '../client/access/credentials.ts'
 import { systemClock, waitAtMost } from '../clock.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
 import { SETTINGS } from '../config/settings.ts'

@@ -1,6 +1,6 @@
 // What a node with `--join` does next: "Self-repair" in docs/operations.md, as pure functions. The `Joiner` gathers the
 // facts and acts. Only the leader removes a node that is gone.
-import type { Member } from '../client/members.ts'
+import type { Member } from '../client/admin/members.ts'
 import type { Standing } from '../replica/replica.ts'
 
 /** How long an empty founder that is connected to the leader waits for the other founders, in election timeouts. */

@@ -1,7 +1,7 @@
 import { nodeHeaderOf, NODE_HEADER } from '../transport/hello.ts'
 import { grpcError } from '../rpc/grpc-errors.ts'
 import type { DataDirectory } from '../storage/data-directory.ts'
-import { invalid } from '../wire/error-detail.ts'
+import { invalid } from '../wire/errors/error-detail.ts'
 import type { Headers } from '../rpc/http2/headers.ts'
 import type { AcceptedConnection } from '../rpc/open-connections.ts'
 import { allowedIds } from '../rpc/tls/certificate.ts'

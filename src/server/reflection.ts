@@ -1,7 +1,7 @@
 import type { ServerDuplexStream, ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js'
 import { type Duplex, Transform } from 'node:stream'
 import { status } from '../rpc/status.ts'
-import { bytes, list, message, optional, string, uint } from '../wire/codec.ts'
+import { bytes, list, message, optional, string, uint } from '../wire/encoding/codec.ts'
 import { FileDescriptors } from './descriptors.ts'
 import { internalStatus } from '../rpc/grpc-errors.ts'
 

@@ -1,21 +1,21 @@
 import { type BalsaClient, clusterOf, depsOf } from '../client/client.ts'
-import type { Entry } from '../client/results.ts'
-import type { Watch } from '../client/watch.ts'
+import type { Entry } from '../client/calls/results.ts'
+import type { Watch } from '../client/watches/watch.ts'
 import type { Clock } from '../clock.ts'
 import { UnavailableError } from '../errors.ts'
-import { MAX_REQUEST_ITEMS } from '../wire/reads.ts'
+import { MAX_REQUEST_ITEMS } from '../wire/keys/reads.ts'
 import {
   EMPTY_RECORD,
   type RecordedChange,
   type RecordedLease,
   type RevisionRecord,
-} from '../wire/revision-record.ts'
+} from '../wire/recovery/revision-record.ts'
 import type { KeyEntry } from '../wire/types.ts'
-import type { WatchEvent } from '../wire/watch.ts'
+import type { WatchEvent } from '../wire/keys/watch.ts'
 import { inBatches } from './batches.ts'
 import type { Head, Source } from './source.ts'
-import { queryTimes, type TimedEntry } from '../client/times.ts'
-import { spanOf, type TimeSpan } from '../wire/times.ts'
+import { queryTimes, type TimedEntry } from '../client/keys/times.ts'
+import { spanOf, type TimeSpan } from '../wire/keys/times.ts'
 
 /**
  * Another Balsa cluster, read through the ordinary client. It may therefore run an older release, and read permission

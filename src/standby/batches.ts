@@ -1,5 +1,5 @@
 import { type Clock, sleep } from '../clock.ts'
-import { EMPTY_RECORD, type RevisionRecord, revisionRecord } from '../wire/revision-record.ts'
+import { EMPTY_RECORD, type RevisionRecord, revisionRecord } from '../wire/recovery/revision-record.ts'
 import { BATCH_BYTES } from './source.ts'
 
 /** How long changes are collected for one batch, in milliseconds. */

@@ -1,7 +1,7 @@
 import { isIP } from 'node:net'
 import { checkServerIdentity } from 'node:tls'
 import type { Client, ClientDuplexStream, Metadata, ServiceError } from '@grpc/grpc-js'
-import { dialTls } from '../client/credentials.ts'
+import { dialTls } from '../client/access/credentials.ts'
 import { type Clock, sleep, timeOfDay } from '../clock.ts'
 import {
   CompactedError,

@@ -1,7 +1,7 @@
 import { CompactedError, InvalidArgumentError, UnavailableError } from '../errors.ts'
 import { MAX_REQUEST_BYTES } from '../wire/message-size.ts'
-import { EMPTY_RECORD, type RecordedChange, type RevisionRecord } from '../wire/revision-record.ts'
-import { keyString } from '../wire/transaction.ts'
+import { EMPTY_RECORD, type RecordedChange, type RevisionRecord } from '../wire/recovery/revision-record.ts'
+import { keyString } from '../wire/keys/transaction.ts'
 import type { KeyEntry } from '../wire/types.ts'
 
 /** An etcd key-value pair. In a delete event, its version is 0. */

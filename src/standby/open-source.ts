@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import { usesTls } from '../client/credentials.ts'
+import { usesTls } from '../client/access/credentials.ts'
 import type { Clock } from '../clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { InvalidArgumentError } from '../errors.ts'
@@ -8,7 +8,7 @@ import { decodeText } from '../text.ts'
 import { EtcdSource } from './etcd-source.ts'
 import { BalsaSource } from './balsa-source.ts'
 import { BalsaClient } from '../client/client.ts'
-import { listLimits } from '../client/operator-call.ts'
+import { listLimits } from '../client/admin/operator-call.ts'
 
 /** The scheme of an etcd endpoint. `etcds` uses TLS. */
 const ETCD_SCHEME = /^etcds?:\/\//

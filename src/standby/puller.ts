@@ -6,8 +6,8 @@ import { missingLeases } from '../kv/replay.ts'
 import { belongsToSource } from '../kv/standby.ts'
 import type { StateMachine } from '../kv/types.ts'
 import type { Replica } from '../replica/replica.ts'
-import { toError } from '../wire/error-detail.ts'
-import { ancestorsOf } from '../wire/kinship.ts'
+import { toError } from '../wire/errors/error-detail.ts'
+import { ancestorsOf } from '../wire/admin/kinship.ts'
 import { MAX_REQUEST_BYTES } from '../wire/message-size.ts'
 import {
   type StandbyState,
@@ -15,7 +15,7 @@ import {
   type ArchiveOrStandbyChange,
   archiveOrStandbyChange,
   type ArchiveOrStandbyChangeOf,
-} from '../wire/archive-and-standby.ts'
+} from '../wire/recovery/archive-and-standby.ts'
 import {
   EMPTY_RECORD,
   type RecordedLease,
@@ -23,7 +23,7 @@ import {
   addsData,
   hasChanges,
   type RevisionRecord,
-} from '../wire/revision-record.ts'
+} from '../wire/recovery/revision-record.ts'
 import type { KeyEntry } from '../wire/types.ts'
 import { QuotaCopier } from './quota-copier.ts'
 import { BATCH_BYTES, type Head, type Source } from './source.ts'

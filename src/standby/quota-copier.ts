@@ -4,8 +4,8 @@ import { Level } from '../kv/feature-level.ts'
 import { withCopiedQuotas } from '../kv/limit-changes.ts'
 import { startsWith } from '../kv/quota-meters.ts'
 import type { Replica } from '../replica/replica.ts'
-import { toError } from '../wire/error-detail.ts'
-import { limits } from '../wire/limits.ts'
+import { toError } from '../wire/errors/error-detail.ts'
+import { limits } from '../wire/access/limits.ts'
 import type { Source } from './source.ts'
 
 /** The interval for reading the source's quotas, in milliseconds. */

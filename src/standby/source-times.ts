@@ -1,8 +1,8 @@
 import { BalsaError } from '../errors.ts'
 import { Level } from '../kv/feature-level.ts'
 import type { StateMachine } from '../kv/types.ts'
-import { hasChanges, type RevisionRecord, spansIn } from '../wire/revision-record.ts'
-import { isValidSpan, MAX_TIME_SPANS, type TimeSpan } from '../wire/times.ts'
+import { hasChanges, type RevisionRecord, spansIn } from '../wire/recovery/revision-record.ts'
+import { isValidSpan, MAX_TIME_SPANS, type TimeSpan } from '../wire/keys/times.ts'
 import type { Source } from './source.ts'
 
 type TimeSource = Pick<Source, 'times'>

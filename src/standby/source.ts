@@ -1,8 +1,8 @@
-import type { TlsOptions } from '../client/credentials.ts'
-import type { Quota } from '../wire/limits.ts'
-import type { RecordedLease, RevisionRecord } from '../wire/revision-record.ts'
+import type { TlsOptions } from '../client/access/credentials.ts'
+import type { Quota } from '../wire/access/limits.ts'
+import type { RecordedLease, RevisionRecord } from '../wire/recovery/revision-record.ts'
 import type { ClusterIds, KeyEntry } from '../wire/types.ts'
-import type { TimeSpan } from '../wire/times.ts'
+import type { TimeSpan } from '../wire/keys/times.ts'
 
 /** A source's addresses, and this node's credentials for it. */
 export interface SourceAccess {

@@ -1,4 +1,4 @@
-import type { SavedKeys } from '../wire/issuers.ts'
+import type { SavedKeys } from '../wire/access/issuers.ts'
 import { decodeChecked, encodeChecked } from './checked-file.ts'
 import type { Disk } from './disk.ts'
 

@@ -8,8 +8,8 @@ import {
   type Term,
 } from '../raft/types.ts'
 import type { LogReset, Write } from '../raft/boundary.ts'
-import { configurationIn } from '../wire/configuration.ts'
-import type { HeldChanges, HeldRecord } from '../wire/fast-writes.ts'
+import { configurationIn } from '../wire/log/configuration.ts'
+import type { HeldChanges, HeldRecord } from '../wire/exchange/fast-writes.ts'
 import type { LogStore, OpenLogOptions, RecoveredLog } from './log/log-store.ts'
 import { assertChained, mergeWrites, positionOf } from './log/merge-writes.ts'
 import type { LiveRows } from '../kv/rows/row-directory.ts'

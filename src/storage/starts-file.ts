@@ -1,5 +1,5 @@
 import type { NodeId } from '../raft/types.ts'
-import type { Start } from '../wire/hello.ts'
+import type { Start } from '../wire/peers/hello.ts'
 import { decodeChecked, encodeChecked } from './checked-file.ts'
 import { damaged } from './disk-failure.ts'
 import type { Disk } from './disk.ts'

@@ -1,4 +1,4 @@
-import { KEY_BYTES } from '../wire/token.ts'
+import { KEY_BYTES } from '../wire/access/token.ts'
 import { decodeChecked, encodeChecked } from './checked-file.ts'
 import type { Disk } from './disk.ts'
 import { PRIVATE_FILE_MODE } from './private-directory.ts'

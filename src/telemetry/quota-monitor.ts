@@ -2,7 +2,7 @@ import type { Logger } from 'pino'
 import type { Clock } from '../clock.ts'
 import type { Replica } from '../replica/replica.ts'
 import { throttle } from '../transport/throttle.ts'
-import type { LimitMode, Quota } from '../wire/limits.ts'
+import type { LimitMode, Quota } from '../wire/access/limits.ts'
 import { RECENT_MS } from '../health/conditions.ts'
 
 /** The minimum time between two log lines about one quota, in milliseconds. */

@@ -1,6 +1,6 @@
 /** `balsa/testing`: a real cluster for your application's tests. See docs/test-clusters.md. */
 import { inspect } from 'node:util'
-import { checkOptions } from '../client/arguments.ts'
+import { checkOptions } from '../client/calls/arguments.ts'
 import { systemClock, sleep } from '../clock.ts'
 import {
   AbortedError,

@@ -25,7 +25,7 @@ import {
   type SnapshotFrame,
   type SnapshotProgress,
   type SnapshotOffer,
-} from '../wire/snapshot-frame.ts'
+} from '../wire/peers/snapshot-frame.ts'
 
 export interface SnapshotStreamsOptions {
   readonly self: LocalIdentity

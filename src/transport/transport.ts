@@ -1,7 +1,7 @@
 import type { Message } from '../raft/messages.ts'
 import type { NodeId } from '../raft/types.ts'
-import type { Verdict, Hello } from '../wire/hello.ts'
-import type { SnapshotOffer } from '../wire/snapshot-frame.ts'
+import type { Verdict, Hello } from '../wire/peers/hello.ts'
+import type { SnapshotOffer } from '../wire/peers/snapshot-frame.ts'
 import type { MessageListener, MessageStream } from '../rpc/message-stream.ts'
 
 /** The replica runs the ping streams itself. */

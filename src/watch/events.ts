@@ -1,7 +1,7 @@
-import { Writer } from '../wire/protobuf.ts'
-import { type WatchEvent, watchResponse, writeWatchEvent } from '../wire/watch.ts'
-import type { ErrorDetail } from '../wire/error-detail.ts'
-import type { TimeSpan } from '../wire/times.ts'
+import { Writer } from '../wire/encoding/protobuf.ts'
+import { type WatchEvent, watchResponse, writeWatchEvent } from '../wire/keys/watch.ts'
+import type { ErrorDetail } from '../wire/errors/error-detail.ts'
+import type { TimeSpan } from '../wire/keys/times.ts'
 
 /** The format of the messages sent to a watcher. Watchers with the same events and format share one message. */
 export interface EventFormat<Message> {

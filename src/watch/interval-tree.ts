@@ -1,4 +1,4 @@
-import type { KeyRange } from '../wire/range.ts'
+import type { KeyRange } from '../wire/keys/range.ts'
 
 /** Anything that covers a key range. */
 export interface HasRange {

@@ -1,5 +1,5 @@
-import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
-import type { KeyRange } from '../wire/range.ts'
+import { type ErrorDetail, refusal } from '../wire/errors/error-detail.ts'
+import type { KeyRange } from '../wire/keys/range.ts'
 
 /** A watch counts as one extra watch for every this many bytes in its range bounds. */
 const KEY_BYTES_PER_WATCH = 512

@@ -2,9 +2,9 @@ import type { Clock, Timer } from '../clock.ts'
 import { notInheritedMessage } from '../kv/history/past.ts'
 import type { StateMachine } from '../kv/types.ts'
 import type { AccessControl } from '../kv/access/access-control.ts'
-import { type ErrorDetail, refusal } from '../wire/error-detail.ts'
-import type { KeyRange } from '../wire/range.ts'
-import type { WatchRequest } from '../wire/watch.ts'
+import { type ErrorDetail, refusal } from '../wire/errors/error-detail.ts'
+import type { KeyRange } from '../wire/keys/range.ts'
+import type { WatchRequest } from '../wire/keys/watch.ts'
 import { WATCH_RESPONSE_FORMAT, type EventFormat, progressMessageFor, formatWithTimes } from './events.ts'
 import {
   comparePositions,

@@ -1,7 +1,7 @@
 import type { MethodDefinition } from '@grpc/grpc-js'
 import { loadSync, type PackageDefinition } from '@grpc/proto-loader'
 import { fileURLToPath } from 'node:url'
-import type { BackupResponse, StateDigestsResponse, StatusResponse } from './cluster.ts'
+import type { BackupResponse, StateDigestsResponse, StatusResponse } from './admin/cluster.ts'
 
 /** The package's `protos` directory. It is two levels up from both src and dist. */
 export const PROTOS = fileURLToPath(new URL('../../protos', import.meta.url))

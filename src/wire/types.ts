@@ -2,7 +2,7 @@ import type { Operation } from './commands/table.ts'
 
 export type { Expectation } from './commands/cas.ts'
 export type { Operation } from './commands/table.ts'
-export type { CommandResult, Encodable, KeyEntry, KeyRecord } from './results.ts'
+export type { CommandResult, Encodable, KeyEntry, KeyRecord } from './keys/results.ts'
 export {
   type Comparison,
   type Condition,
@@ -11,7 +11,7 @@ export {
   type Put,
   type Step,
   type Transaction,
-} from './operations.ts'
+} from './keys/operations.ts'
 
 /** The identifiers of a cluster. */
 export interface ClusterRef {

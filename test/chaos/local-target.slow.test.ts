@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { FaultsError, LocalTarget } from '../../src/tools/chaos/index.ts'
-import type { StatusResponse } from '../../src/wire/cluster.ts'
+import type { StatusResponse } from '../../src/wire/admin/cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 /** A fake relay that records requests and responds slowly enough for the next request to overlap. */

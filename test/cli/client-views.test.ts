@@ -7,7 +7,7 @@ import {
   slowRequestsView,
 } from '../../src/cli/output/client-views.ts'
 import { NO_COLORS } from '../../src/cli/output/terminal.ts'
-import type { ClientInfo, ClientsReport, HotKey } from '../../src/wire/clients.ts'
+import type { ClientInfo, ClientsReport, HotKey } from '../../src/wire/admin/clients.ts'
 
 function client(name: string, fields: Partial<ClientInfo> = {}): ClientInfo {
   return {

@@ -12,7 +12,7 @@ import {
   UnavailableError,
 } from '../../src/errors.ts'
 import { entry, fakeWorld, type FakeOptions } from './support/fake-context.ts'
-import { promiseOf } from '../../src/client/promise.ts'
+import { promiseOf } from '../../src/client/calls/promise.ts'
 
 const DEFAULTS = { timeoutMs: 5000, consistency: 'linearizable' }
 

@@ -5,7 +5,7 @@ import { ResourceExhaustedError, TimeoutError, UnavailableError } from '../../sr
 import { upgradeRequired } from '../../src/replica/refusals.ts'
 import { status } from '../../src/rpc/status.ts'
 import { unreachableError } from '../../src/requests/peer-channels.ts'
-import { levelHeld, toError } from '../../src/wire/error-detail.ts'
+import { levelHeld, toError } from '../../src/wire/errors/error-detail.ts'
 import { s3Unavailable } from '../../src/backup/archive/stores/s3-errors.ts'
 import { fileWriteFailure } from '../../src/storage/disk-failure.ts'
 

@@ -9,8 +9,8 @@ import { allFeatures, type LiveNode, startLiveNode } from '../support/live-clust
 import { balsa, balsaIn } from './support/balsa.ts'
 import { fakeWorld } from './support/fake-context.ts'
 import { explain, UsageError } from '../../src/cli/failure.ts'
-import { promiseOf } from '../../src/client/promise.ts'
-import { dialTls } from '../../src/client/credentials.ts'
+import { promiseOf } from '../../src/client/calls/promise.ts'
+import { dialTls } from '../../src/client/access/credentials.ts'
 import { InvalidArgumentError } from '../../src/errors.ts'
 import { readFileSync } from 'node:fs'
 

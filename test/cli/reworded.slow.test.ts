@@ -10,7 +10,7 @@ const { startLiveNode } = await import('../support/live-cluster.ts')
 const { explain } = await import('../../src/cli/failure.ts')
 const { unreachableError } = await import('../../src/requests/peer-channels.ts')
 const { Channel } = await import('../../src/rpc/channel.ts')
-const { toError } = await import('../../src/wire/error-detail.ts')
+const { toError } = await import('../../src/wire/errors/error-detail.ts')
 await import('./access/access-advice.test.ts')
 
 describe('with reworded messages', () => {

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { checkLimits } from '../../src/client/arguments.ts'
-import { deleteInBatches } from '../../src/client/batches.ts'
-import type { Runtime } from '../../src/client/runtime.ts'
+import { checkLimits } from '../../src/client/calls/arguments.ts'
+import { deleteInBatches } from '../../src/client/keys/batches.ts'
+import type { Runtime } from '../../src/client/network/runtime.ts'
 import { sleep } from '../../src/clock.ts'
 import { ManualClock } from '../support/manual-clock.ts'
-import { CompositeCall } from '../../src/client/composite-call.ts'
+import { CompositeCall } from '../../src/client/calls/composite-call.ts'
 
 describe('a delete in batches', () => {
   it('rests as long as each batch took, up to a quarter of a second', async () => {

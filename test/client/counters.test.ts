@@ -10,7 +10,7 @@ import {
 } from '../../src/index.ts'
 import { Level } from '../../src/wire/feature-level.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
-import { setLimit } from '../../src/client/operator-call.ts'
+import { setLimit } from '../../src/client/admin/operator-call.ts'
 
 let node: LiveNode
 let client: BalsaClient

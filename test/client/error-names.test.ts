@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { setLimit } from '../../src/client/operator-call.ts'
+import { setLimit } from '../../src/client/admin/operator-call.ts'
 import { AbortedError, BalsaClient, BalsaError, type CallOptions, LockLostError } from '../../src/index.ts'
-import { CompositeCall } from '../../src/client/composite-call.ts'
-import { lostError } from '../../src/client/exclusive.ts'
+import { CompositeCall } from '../../src/client/calls/composite-call.ts'
+import { lostError } from '../../src/client/locks/exclusive.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { CALLS, ENDLESS_CALLS } from '../support/client-calls.ts'
 

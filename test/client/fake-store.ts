@@ -1,6 +1,6 @@
-import { decodeCommand } from '../../src/wire/command.ts'
-import type { ErrorDetail } from '../../src/wire/error-detail.ts'
-import type { ClientRequest, ServerResponseBody } from '../../src/wire/frames.ts'
+import { decodeCommand } from '../../src/wire/log/command.ts'
+import type { ErrorDetail } from '../../src/wire/errors/error-detail.ts'
+import type { ClientRequest, ServerResponseBody } from '../../src/wire/exchange/frames.ts'
 import type { Command, CommandResult, KeyEntry } from '../../src/wire/types.ts'
 
 /** The state shared by all nodes of the fake cluster: keys, sessions, and how often each write was applied. */

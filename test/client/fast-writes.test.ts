@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { Holding } from '../../src/wire/fast-writes.ts'
-import { ServerFrameWriter } from '../../src/wire/frames.ts'
+import type { Holding } from '../../src/wire/exchange/fast-writes.ts'
+import { ServerFrameWriter } from '../../src/wire/exchange/frames.ts'
 import { FakeCluster, type FakeNode, Outcome } from './support.ts'
 
 const HOLDING: Holding = { term: 1, configuration: 0, rights: 0, quorum: 0 }

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { getEventListeners } from 'node:events'
 import { describe, it } from 'node:test'
-import { Mirror, waitForRevision } from '../../src/client/mirror.ts'
+import { Mirror, waitForRevision } from '../../src/client/watches/mirror.ts'
 import { Reporter } from '../../src/client/monitoring/reporter.ts'
-import { type ErrorDetail, refusal } from '../../src/wire/error-detail.ts'
-import { watchResponse } from '../../src/wire/watch.ts'
+import { type ErrorDetail, refusal } from '../../src/wire/errors/error-detail.ts'
+import { watchResponse } from '../../src/wire/keys/watch.ts'
 import { Outcome, warmCluster } from './support.ts'
 
 /** A connected mirror at revision 5. Stream 0 is its watch, and a reload takes it to revision 50. */

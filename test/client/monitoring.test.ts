@@ -8,8 +8,8 @@ import {
   type EndedCall,
   InvalidArgumentError,
 } from '../../src/index.ts'
-import { decodeClientFrame, encodeClientFrame, ServerFrameWriter } from '../../src/wire/frames.ts'
-import { watchResponse } from '../../src/wire/watch.ts'
+import { decodeClientFrame, encodeClientFrame, ServerFrameWriter } from '../../src/wire/exchange/frames.ts'
+import { watchResponse } from '../../src/wire/keys/watch.ts'
 import { oracleOf } from '../wire/oracle.ts'
 import { FakeCluster, Outcome } from './support.ts'
 

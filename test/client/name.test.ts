@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BalsaClient } from '../../src/client/client.ts'
-import { clientHeaders } from '../../src/client/credentials.ts'
+import { clientHeaders } from '../../src/client/access/credentials.ts'
 
 describe("a client's name", () => {
   it('is percent-encoded, and sent only if set', () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { outsidePromises } from '../../campaigns/sim/engine/microtasks.ts'
-import { Lock } from '../../src/client/locks.ts'
+import { Lock } from '../../src/client/locks/locks.ts'
 import { startCluster } from '../support/calm-cluster.ts'
 
 type Task = (work: () => Promise<void>) => (lock: Lock) => unknown

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import { UnavailableError } from '../../src/errors.ts'
 import { status } from '../../src/rpc/status.ts'
-import { watchResponse } from '../../src/wire/watch.ts'
+import { watchResponse } from '../../src/wire/keys/watch.ts'
 import { FakeCluster, FakeNode, Outcome } from './support.ts'
 
 const FRONT = 'front:1'

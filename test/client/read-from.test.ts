@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { ReadFrom, ReadOptions } from '../../src/client/arguments.ts'
-import { ServerFrameWriter } from '../../src/wire/frames.ts'
+import type { ReadFrom, ReadOptions } from '../../src/client/calls/arguments.ts'
+import { ServerFrameWriter } from '../../src/wire/exchange/frames.ts'
 import { error, FakeCluster, type FakeNode, type Handler, Outcome } from './support.ts'
 
 /** Serves all reads, and responds to pings after `pingMs`. */

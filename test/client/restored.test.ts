@@ -8,7 +8,7 @@ import {
   UnavailableError,
   WrongClusterError,
 } from '../../src/errors.ts'
-import { watchRequest, watchResponse } from '../../src/wire/watch.ts'
+import { watchRequest, watchResponse } from '../../src/wire/keys/watch.ts'
 import { FakeCluster, Outcome, result, warmCluster } from './support.ts'
 
 const OLD = Buffer.from('cluster')

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { inspect } from 'node:util'
-import { Entry } from '../../src/client/results.ts'
+import { Entry } from '../../src/client/calls/results.ts'
 
 function entry(key: string, value: string): Entry {
   const numbers = { createRevision: 1, modRevision: 1, version: 1, lease: 0n }

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { InvalidArgumentError } from '../../src/errors.ts'
-import type { Range } from '../../src/client/scan.ts'
-import type { RangeQuery } from '../../src/wire/range.ts'
+import type { Range } from '../../src/client/keys/scan.ts'
+import type { RangeQuery } from '../../src/wire/keys/range.ts'
 import { Replica } from '../kv/support.ts'
 import { error, FakeCluster, Outcome } from './support.ts'
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { DEFAULT_LIMITS } from '../../src/client/arguments.ts'
-import { Namespace } from '../../src/client/namespace.ts'
-import { toWireChange, type AccessControlChange } from '../../src/client/access-control.ts'
-import { type Operation, prepareTransaction } from '../../src/client/transaction.ts'
+import { DEFAULT_LIMITS } from '../../src/client/calls/arguments.ts'
+import { Namespace } from '../../src/client/calls/namespace.ts'
+import { toWireChange, type AccessControlChange } from '../../src/client/access/access-control.ts'
+import { type Operation, prepareTransaction } from '../../src/client/keys/transaction.ts'
 import { InvalidArgumentError } from '../../src/errors.ts'
 
 const namespace = new Namespace(DEFAULT_LIMITS)

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it, mock } from 'node:test'
-import { queryTimes, TimesCall, type TimesSource } from '../../src/client/times.ts'
+import { queryTimes, TimesCall, type TimesSource } from '../../src/client/keys/times.ts'
 import { systemClock } from '../../src/clock.ts'
 import { BalsaClient, InvalidArgumentError, type ReadOptions, TimeoutError } from '../../src/index.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
-import { systemRuntime } from '../../src/client/system-runtime.ts'
+import { systemRuntime } from '../../src/client/network/system-runtime.ts'
 
 const START = Date.now()
 const minute = (count: number): Date => new Date(START + count * 60_000)

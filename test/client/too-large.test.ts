@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { OutcomeUnknownError, ResourceExhaustedError } from '../../src/errors.ts'
 import { status } from '../../src/rpc/status.ts'
-import type { ClientRequest } from '../../src/wire/frames.ts'
+import type { ClientRequest } from '../../src/wire/exchange/frames.ts'
 import { Outcome, warmCluster } from './support.ts'
 
 /** The size limit of an intermediary, such as an older node or a proxy, in bytes. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { BalsaClient } from '../../src/client/client.ts'
-import type { Operation, TransactionBody } from '../../src/client/transaction.ts'
+import type { Operation, TransactionBody } from '../../src/client/keys/transaction.ts'
 import { InvalidArgumentError } from '../../src/errors.ts'
 import { Level } from '../../src/kv/feature-level.ts'
 import { EntryKind } from '../../src/raft/types.ts'

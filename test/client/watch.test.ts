@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { CompactedError, InvalidArgumentError } from '../../src/errors.ts'
-import type { Watch } from '../../src/client/watch.ts'
-import { type WatchEvent, watchRequest, watchResponse } from '../../src/wire/watch.ts'
+import type { Watch } from '../../src/client/watches/watch.ts'
+import { type WatchEvent, watchRequest, watchResponse } from '../../src/wire/keys/watch.ts'
 import { type FakeCluster, Outcome, warmCluster } from './support.ts'
 
 function put(key: string, revision: number): WatchEvent {

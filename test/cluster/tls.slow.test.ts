@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { dialTls } from '../../src/client/credentials.ts'
+import { dialTls } from '../../src/client/access/credentials.ts'
 import type { TlsOptions } from '../../src/index.ts'
 import { connectMethod } from '../../src/wire/services.ts'
 import { DialedStream } from '../../src/rpc/client-stream.ts'

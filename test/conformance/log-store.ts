@@ -3,8 +3,8 @@ import { before, describe, it } from 'node:test'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { EntryKind, LOG_START, type LogEntry } from '../../src/raft/types.ts'
 import type { LogStore, RecoveredLog } from '../../src/storage/log/log-store.ts'
-import { configurationCodec } from '../../src/wire/configuration.ts'
-import { sealEntries } from '../../src/wire/entry.ts'
+import { configurationCodec } from '../../src/wire/log/configuration.ts'
+import { sealEntries } from '../../src/wire/log/entry.ts'
 import { commands, endOf, positionAt, write } from '../support/entries.ts'
 
 /** Creates and reopens log stores. */

@@ -1,8 +1,8 @@
 import { systemClock, type Clock } from '../../src/clock.ts'
 import { EntryKind, LOG_START, type NodeId } from '../../src/raft/types.ts'
 import type { Message } from '../../src/raft/messages.ts'
-import { sealEntries } from '../../src/wire/entry.ts'
-import type { Verdict } from '../../src/wire/hello.ts'
+import { sealEntries } from '../../src/wire/log/entry.ts'
+import type { Verdict } from '../../src/wire/peers/hello.ts'
 import type { ProtocolRange } from '../../src/transport/hello.ts'
 import type {
   ForeignNode,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { setLimit } from '../../src/client/operator-call.ts'
+import { setLimit } from '../../src/client/admin/operator-call.ts'
 import type { Api, RequestOf } from '../../src/console/api.ts'
 import type { KeyState } from '../../src/console/keys/types.ts'
 import { folderSize } from '../../src/console/ui/keys/sizes.ts'

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { ClusterSurvey } from '../../src/console/cluster/survey.ts'
 import { status } from '../../src/rpc/status.ts'
-import { type NodeActivity, statusResponse, type StatusResponse } from '../../src/wire/cluster.ts'
+import { type NodeActivity, statusResponse, type StatusResponse } from '../../src/wire/admin/cluster.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 /** Surveys the follower n1 and its leader n2. Each takes a sample on every full second. */

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { applyAccessChange } from '../../src/kv/access/changes.ts'
 import { AccessControl } from '../../src/kv/access/access-control.ts'
-import { NO_BYTES } from '../../src/wire/protobuf.ts'
-import type { AccessChange } from '../../src/wire/access-control.ts'
+import { NO_BYTES } from '../../src/wire/encoding/protobuf.ts'
+import type { AccessChange } from '../../src/wire/access/access-control.ts'
 
 function after(accessControl: AccessControl, change: Partial<AccessChange>): AccessControl {
   const whole = { action: '', user: '', role: '', password: NO_BYTES, permission: null, ...change }

@@ -6,7 +6,10 @@ import type { KvLimits } from '../../src/kv/limits.ts'
 import { leaseOf } from '../../src/kv/rows/change.ts'
 import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
-import { type ArchiveOrStandbyChange, archiveOrStandbyChange } from '../../src/wire/archive-and-standby.ts'
+import {
+  type ArchiveOrStandbyChange,
+  archiveOrStandbyChange,
+} from '../../src/wire/recovery/archive-and-standby.ts'
 import { bytes, Replica, restore, succeeded } from './support.ts'
 
 const ARCHIVE = {

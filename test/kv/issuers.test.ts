@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { applyAccessChange } from '../../src/kv/access/changes.ts'
 import { Level, NEWEST_LEVEL } from '../../src/wire/feature-level.ts'
-import { type Issuer, NO_ISSUER } from '../../src/wire/issuers.ts'
+import { type Issuer, NO_ISSUER } from '../../src/wire/access/issuers.ts'
 
 const ISSUER: Issuer = { ...NO_ISSUER, name: 'sso', url: 'urn:typo', audience: 'balsa', kubernetes: true }
 

@@ -9,8 +9,8 @@ import type { ApplyResult, Checkpoint, Operation } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import { replayChanges } from '../../src/backup/replay.ts'
 import { successorOf } from '../../src/storage/state/inherited-state.ts'
-import { encodeExpiry } from '../../src/wire/expiry.ts'
-import { keyAfter } from '../../src/wire/range.ts'
+import { encodeExpiry } from '../../src/wire/log/expiry.ts'
+import { keyAfter } from '../../src/wire/keys/range.ts'
 import {
   bytes,
   changesOf,

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { DamagedDataError } from '../../src/errors.ts'
 import type { KeyRecord, Operation } from '../../src/kv/types.ts'
-import { type ErrorDetail, refusal, refusalFor } from '../../src/wire/error-detail.ts'
-import { RESPONSE_OVERHEAD_BYTES, readResultSize } from '../../src/wire/reads.ts'
+import { type ErrorDetail, refusal, refusalFor } from '../../src/wire/errors/error-detail.ts'
+import { RESPONSE_OVERHEAD_BYTES, readResultSize } from '../../src/wire/keys/reads.ts'
 import { bytes, changesOf, presentOf, put, readAt, Replica, restore, rowsOf, succeeded } from './support.ts'
 
 function valueAt(replica: Replica, key: string, revision: number): string | undefined {

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import type { KvStateMachine } from '../../src/kv/state-machine.ts'
 import type { KeyRecord, Operation } from '../../src/kv/types.ts'
-import { type RangeQuery, type ReadExtras, WHOLE_RANGE } from '../../src/wire/range.ts'
-import type { ReadResult } from '../../src/wire/reads.ts'
+import { type RangeQuery, type ReadExtras, WHOLE_RANGE } from '../../src/wire/keys/range.ts'
+import type { ReadResult } from '../../src/wire/keys/reads.ts'
 import { bytes, changesOf, Replica, restore } from './support.ts'
 
 const KEYS = ['a', 'a/', 'a/1', 'a/2', 'a/b/1', 'a/b/2', 'a/b/c/1', 'b', 'b/1', 'c\xff', 'c\xff\xff']

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { EntryKind } from '../../src/raft/types.ts'
-import { encodeCommand } from '../../src/wire/command.ts'
-import { encodeRecovery } from '../../src/wire/fast-writes.ts'
+import { encodeCommand } from '../../src/wire/log/command.ts'
+import { encodeRecovery } from '../../src/wire/exchange/fast-writes.ts'
 import type { Operation } from '../../src/wire/types.ts'
 import { bytes, put, Replica } from './support.ts'
 

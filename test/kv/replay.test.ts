@@ -4,16 +4,16 @@ import fc from 'fast-check'
 import type { KvStateMachine } from '../../src/kv/state-machine.ts'
 import type { ApplyResult, ChangeRead, KeyEntry, Operation } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
-import { encodeCommand } from '../../src/wire/command.ts'
-import { encodeExpiry } from '../../src/wire/expiry.ts'
-import { encodeRecovery } from '../../src/wire/fast-writes.ts'
+import { encodeCommand } from '../../src/wire/log/command.ts'
+import { encodeExpiry } from '../../src/wire/log/expiry.ts'
+import { encodeRecovery } from '../../src/wire/exchange/fast-writes.ts'
 import {
   type ArchiveOrStandbyChange,
   archiveOrStandbyChange,
   NO_ARCHIVE_OR_STANDBY,
-} from '../../src/wire/archive-and-standby.ts'
-import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-record.ts'
-import { accessTable } from '../../src/wire/access-control.ts'
+} from '../../src/wire/recovery/archive-and-standby.ts'
+import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/recovery/revision-record.ts'
+import { accessTable } from '../../src/wire/access/access-control.ts'
 import {
   bytes,
   changesOf,

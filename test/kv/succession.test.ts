@@ -10,8 +10,8 @@ import {
   type ArchiveOrStandbyChange,
   archiveOrStandbyChange,
   NO_ARCHIVE_OR_STANDBY,
-} from '../../src/wire/archive-and-standby.ts'
-import { isTokenLease } from '../../src/wire/token.ts'
+} from '../../src/wire/recovery/archive-and-standby.ts'
+import { isTokenLease } from '../../src/wire/access/token.ts'
 import { bytes, Replica, succeeded } from './support.ts'
 
 const NOW = revisionOfNow(Date.UTC(2027, 0))

@@ -19,9 +19,9 @@ import type {
 } from '../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import { successorOf } from '../../src/storage/state/inherited-state.ts'
-import { encodeCommand, encodeSessionChange, encodeTimeStamp } from '../../src/wire/command.ts'
-import type { ErrorDetail } from '../../src/wire/error-detail.ts'
-import { NO_ARCHIVE_OR_STANDBY } from '../../src/wire/archive-and-standby.ts'
+import { encodeCommand, encodeSessionChange, encodeTimeStamp } from '../../src/wire/log/command.ts'
+import type { ErrorDetail } from '../../src/wire/errors/error-detail.ts'
+import { NO_ARCHIVE_OR_STANDBY } from '../../src/wire/recovery/archive-and-standby.ts'
 
 /** All changes in a checkpoint, in order. */
 export function* changesOf({ early, final }: Checkpoint): Iterable<StateChange> {

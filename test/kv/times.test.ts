@@ -4,8 +4,8 @@ import { DamagedDataError } from '../../src/errors.ts'
 import { Level } from '../../src/kv/feature-level.ts'
 import { KV_LIMITS, type TimeLimits } from '../../src/kv/limits.ts'
 import { EntryKind } from '../../src/raft/types.ts'
-import { encodeTimeStamp } from '../../src/wire/command.ts'
-import { type PointInTime, STAMP_VALID_MS } from '../../src/wire/times.ts'
+import { encodeTimeStamp } from '../../src/wire/log/command.ts'
+import { type PointInTime, STAMP_VALID_MS } from '../../src/wire/keys/times.ts'
 import { hashOf, inherit, put, Replica, restore } from './support.ts'
 
 const START = Date.UTC(2027, 0)

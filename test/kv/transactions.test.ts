@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { ApplyResult } from '../../src/kv/types.ts'
-import { WHOLE_RANGE } from '../../src/wire/range.ts'
-import { outOfBoundsIn, stepResultsOf } from '../../src/wire/transaction.ts'
+import { WHOLE_RANGE } from '../../src/wire/keys/range.ts'
+import { outOfBoundsIn, stepResultsOf } from '../../src/wire/keys/transaction.ts'
 import type { Step, Transaction } from '../../src/wire/types.ts'
 import { bytes, Replica } from './support.ts'
 

@@ -10,8 +10,8 @@ import {
   type Refusal,
 } from '../../src/raft/configuration.ts'
 import { EntryKind, LOG_START, type LogEntry, type LogPosition } from '../../src/raft/types.ts'
-import { configurationCodec } from '../../src/wire/configuration.ts'
-import { sealEntries } from '../../src/wire/entry.ts'
+import { configurationCodec } from '../../src/wire/log/configuration.ts'
+import { sealEntries } from '../../src/wire/log/entry.ts'
 import { entriesOfTerms } from './support/entries.ts'
 import { Lone } from './support/lone.ts'
 import { append, appendReply } from './support/messages.ts'

@@ -1,5 +1,5 @@
-import { setArchiveRequest } from '../../src/wire/archive.ts'
-import { archiveOrStandbyChange } from '../../src/wire/archive-and-standby.ts'
+import { setArchiveRequest } from '../../src/wire/recovery/archive.ts'
+import { archiveOrStandbyChange } from '../../src/wire/recovery/archive-and-standby.ts'
 import { type Example, example } from './example.ts'
 
 const settings = { location: '/a', lagMs: 1, keepMs: 2, recipients: ['age1a', 'age1b'] }

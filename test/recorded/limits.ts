@@ -1,6 +1,6 @@
-import { accessChange, accessTable, toAccessChange } from '../../src/wire/access-control.ts'
-import { limitsResponse } from '../../src/wire/limits.ts'
-import { archiveOrStandbyChange } from '../../src/wire/archive-and-standby.ts'
+import { accessChange, accessTable, toAccessChange } from '../../src/wire/access/access-control.ts'
+import { limitsResponse } from '../../src/wire/access/limits.ts'
+import { archiveOrStandbyChange } from '../../src/wire/recovery/archive-and-standby.ts'
 import { type Example, example } from './example.ts'
 import { accessControl } from './access-control.ts'
 

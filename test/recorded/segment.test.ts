@@ -5,7 +5,7 @@ import { describe, it } from 'node:test'
 import { catalogOf } from '../../src/backup/archive/catalog.ts'
 import { decodeSegment, encodeSegment } from '../../src/backup/archive/segment.ts'
 import { DamagedDataError, StopError } from '../../src/errors.ts'
-import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/revision-record.ts'
+import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/recovery/revision-record.ts'
 
 const NAME = 'changes-0000000000000007-0000000000000008-1798000000000-0123456789ab.seg'
 const SPAN = { first: 7, last: 8 }

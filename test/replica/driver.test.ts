@@ -8,7 +8,7 @@ import {
   LONG_BURST_WRITES,
   PAUSE_MS,
 } from '../../src/replica/writes/commit-notifier.ts'
-import { sealEntries } from '../../src/wire/entry.ts'
+import { sealEntries } from '../../src/wire/log/entry.ts'
 import { DriverFixture, RecordedRead, RecordedWrite, TICK_MS } from './support/driven.ts'
 
 const THREE = ['n1', 'n2', 'n3']

@@ -5,8 +5,8 @@ import { EntryKind } from '../../src/raft/types.ts'
 import type { PendingWrite } from '../../src/replica/pending.ts'
 import { Store } from '../../src/replica/store.ts'
 import { currentEntries } from '../../src/replica/reads/executor.ts'
-import type { ErrorDetail } from '../../src/wire/error-detail.ts'
-import { MAX_REQUEST_ITEMS, RESPONSE_OVERHEAD_BYTES, readResultSize } from '../../src/wire/reads.ts'
+import type { ErrorDetail } from '../../src/wire/errors/error-detail.ts'
+import { MAX_REQUEST_ITEMS, RESPONSE_OVERHEAD_BYTES, readResultSize } from '../../src/wire/keys/reads.ts'
 
 const MiB = 1024 * 1024
 

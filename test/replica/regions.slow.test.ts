@@ -5,7 +5,7 @@ import type { NodeConfig } from '../../src/config/config.ts'
 import type { Message } from '../../src/raft/messages.ts'
 import { MAX_READ_ROUNDS } from '../../src/raft/reads.ts'
 import { EntryKind } from '../../src/raft/types.ts'
-import type { ReadRequest } from '../../src/wire/reads.ts'
+import type { ReadRequest } from '../../src/wire/keys/reads.ts'
 import { SimulatedCluster } from './support/simulated-cluster.ts'
 
 const GET: ReadRequest = { keys: [Buffer.from('k')], consistency: 'linearizable', revision: 0 }

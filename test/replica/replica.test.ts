@@ -7,7 +7,7 @@ import type { TransportHandler } from '../../src/transport/transport.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import * as messages from '../raft/support/messages.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
-import { decodeCommand } from '../../src/wire/command.ts'
+import { decodeCommand } from '../../src/wire/log/command.ts'
 import { RecordedWrite } from './support/driven.ts'
 import { startLoneReplica } from './support/lone-replica.ts'
 

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Pending, PendingWrite } from '../../src/replica/pending.ts'
 import { Store } from '../../src/replica/store.ts'
-import { decodeCommand, encodeCommand } from '../../src/wire/command.ts'
-import { MAX_FAST_BYTES } from '../../src/wire/fast-writes.ts'
-import { WHOLE_RANGE } from '../../src/wire/range.ts'
+import { decodeCommand, encodeCommand } from '../../src/wire/log/command.ts'
+import { MAX_FAST_BYTES } from '../../src/wire/exchange/fast-writes.ts'
+import { WHOLE_RANGE } from '../../src/wire/keys/range.ts'
 import type { Operation, Transaction } from '../../src/wire/types.ts'
 
 const LIMITS = { maxKeyBytes: 1024, maxValueBytes: 1 << 20, maxRequestBytes: 1 << 21 }

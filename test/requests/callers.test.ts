@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { ANY_USER } from '../../src/kv/access/permissions.ts'
 import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { Callers } from '../../src/requests/callers.ts'
-import { hashPassword } from '../../src/wire/access-control.ts'
-import { oldToken } from '../../src/wire/token.ts'
+import { hashPassword } from '../../src/wire/access/access-control.ts'
+import { oldToken } from '../../src/wire/access/token.ts'
 import { INVALID_LOGIN } from '../../src/kv/access/identity.ts'
 
 const basicAuth = (text: string) => ({ authorization: `Basic ${Buffer.from(text).toString('base64')}` })

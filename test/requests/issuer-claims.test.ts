@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { boundedSubject, claimsProblem, quoteClaim } from '../../src/requests/issuers/claims.ts'
 import { matchesBinding } from '../../src/requests/issuers/rules.ts'
-import type { Claims } from '../../src/wire/issuers.ts'
+import type { Claims } from '../../src/wire/access/issuers.ts'
 
 const problemOf = (typ: string | undefined, claims: Claims = {}) =>
   claimsProblem({ typ }, { aud: 'balsa', sub: 'web', ...claims }, 'balsa', 0)

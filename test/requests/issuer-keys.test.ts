@@ -8,7 +8,7 @@ import { ExternalTokens } from '../../src/requests/issuers/external-tokens.ts'
 import { MIN_INTERVAL_MS, REFRESH_MS } from '../../src/requests/issuers/issuer-keys.ts'
 import { findSigner } from '../../src/requests/issuers/verify.ts'
 import { IssuerKeysFile } from '../../src/storage/issuer-keys-file.ts'
-import { type FetchedKeys, type Issuer, NO_ISSUER } from '../../src/wire/issuers.ts'
+import { type FetchedKeys, type Issuer, NO_ISSUER } from '../../src/wire/access/issuers.ts'
 import { ManualClock, Outcome } from '../support/manual-clock.ts'
 import { until } from '../support/until.ts'
 

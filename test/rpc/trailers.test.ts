@@ -7,7 +7,7 @@ import { HeaderDecoder } from '../../src/rpc/http2/hpack.ts'
 import { status } from '../../src/rpc/status.ts'
 import { type CallStatus, trailersOnly } from '../../src/rpc/trailers.ts'
 import { FileDescriptors } from '../../src/server/descriptors.ts'
-import { invalid, refusalFor } from '../../src/wire/error-detail.ts'
+import { invalid, refusalFor } from '../../src/wire/errors/error-detail.ts'
 import { statusDetailsIn } from '../support/status-details.ts'
 
 /** gRPC's C core rejects metadata between 8 and 16 KiB at random: the larger, the more often. */

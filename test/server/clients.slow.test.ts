@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { BalsaClient } from '../../src/client/client.ts'
-import type { Login } from '../../src/client/credentials.ts'
-import { callAsOperator } from '../../src/client/operator-call.ts'
+import type { Login } from '../../src/client/access/credentials.ts'
+import { callAsOperator } from '../../src/client/admin/operator-call.ts'
 import { Channel } from '../../src/rpc/channel.ts'
 import {
   type ClientInfo,
   clientsMethod,
   type ClientsReport,
   killClientMethod,
-} from '../../src/wire/clients.ts'
-import { encodeCommand } from '../../src/wire/command.ts'
-import { encodeClientFrame, encodeClientHello } from '../../src/wire/frames.ts'
+} from '../../src/wire/admin/clients.ts'
+import { encodeCommand } from '../../src/wire/log/command.ts'
+import { encodeClientFrame, encodeClientHello } from '../../src/wire/exchange/frames.ts'
 import { loadProtos } from '../../src/wire/proto.ts'
 import { exchangeMethod } from '../../src/wire/services.ts'
 import { commandOf, NO_SESSION } from '../../src/wire/unary/header.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { UnreachedError } from '../../src/client/unary-call.ts'
+import { UnreachedError } from '../../src/client/network/unary-call.ts'
 import { resolveConfig } from '../../src/config/config.ts'
 import {
   InvalidArgumentError,
@@ -11,8 +11,8 @@ import {
 import { Lineage } from '../../src/kv/history/lineage.ts'
 import { Joiner, type JoinerDeps, type JoiningNode } from '../../src/server/joiner.ts'
 import { clusterToJoin, newIdentity } from '../../src/storage/identity.ts'
-import type { StatusResponse } from '../../src/wire/cluster.ts'
-import type { MembersResponse } from '../../src/wire/members.ts'
+import type { StatusResponse } from '../../src/wire/admin/cluster.ts'
+import type { MembersResponse } from '../../src/wire/admin/members.ts'
 import { ManualClock, Outcome } from '../support/manual-clock.ts'
 
 const IDS = ['n1', 'n2', 'n3']

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BalsaClient } from '../../src/client/client.ts'
-import { checkHealth, HealthService } from '../../src/client/health.ts'
+import { checkHealth, HealthService } from '../../src/client/admin/health.ts'
 import { LiveCluster, startLiveNode } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'

@@ -7,10 +7,13 @@ import { Level } from '../../src/kv/feature-level.ts'
 import type { ApplyResult } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import { timesOfCopy, timesOfReplay } from '../../src/standby/source-times.ts'
-import { type ArchiveOrStandbyChange, archiveOrStandbyChange } from '../../src/wire/archive-and-standby.ts'
-import { encodeTimeStamp } from '../../src/wire/command.ts'
-import { EMPTY_RECORD, type RevisionRecord, spansIn } from '../../src/wire/revision-record.ts'
-import type { TimeSpan } from '../../src/wire/times.ts'
+import {
+  type ArchiveOrStandbyChange,
+  archiveOrStandbyChange,
+} from '../../src/wire/recovery/archive-and-standby.ts'
+import { encodeTimeStamp } from '../../src/wire/log/command.ts'
+import { EMPTY_RECORD, type RevisionRecord, spansIn } from '../../src/wire/recovery/revision-record.ts'
+import type { TimeSpan } from '../../src/wire/keys/times.ts'
 import { bytes, Replica, succeeded } from '../kv/support.ts'
 
 const COPY = { type: 'copy', revision: 1, entries: [], leases: [], deleted: [], isLast: true } as const

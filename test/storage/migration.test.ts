@@ -16,7 +16,7 @@ import { convertState, READ_OPTIONS } from '../../src/storage/migration/conversi
 import { migrateDirectory } from '../../src/storage/migration/migrate.ts'
 import { OldPrefix, readPack, pairChecksum } from '../../src/storage/migration/state-with-packs.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { Writer } from '../../src/wire/protobuf.ts'
+import { Writer } from '../../src/wire/encoding/protobuf.ts'
 import type { DiskImage } from '../../campaigns/sim/engine/disk.ts'
 import { outsidePromises } from '../../campaigns/sim/engine/microtasks.ts'
 import type { Process } from '../../campaigns/sim/engine/process.ts'

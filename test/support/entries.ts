@@ -6,7 +6,7 @@ import {
   type LogPosition,
 } from '../../src/raft/types.ts'
 import type { Write } from '../../src/raft/boundary.ts'
-import { sealEntries } from '../../src/wire/entry.ts'
+import { sealEntries } from '../../src/wire/log/entry.ts'
 
 /** `count` commands in one term after `previous`, each with data that identifies its position. */
 export function commands(previous: LogPosition, term: number, count: number, bytes = 0): readonly LogEntry[] {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { KvStateMachine } from '../../src/kv/state-machine.ts'
 import { clusterIdOf } from '../../src/storage/identity.ts'
 import { MemoryStateStore } from '../../src/storage/memory-stores.ts'
-import type { BackupHead } from '../../src/wire/cluster.ts'
+import type { BackupHead } from '../../src/wire/admin/cluster.ts'
 import { bytes, LogMaker, put } from '../kv/support.ts'
 
 /** The backup that a node sends for a small store with a session: revision 4, and a key `b` with lease 7. */

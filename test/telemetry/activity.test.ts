@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { DurationHistogram } from '../../src/clock.ts'
 import { RequestMeter } from '../../src/requests/request-meter.ts'
 import { ActivityRecorder } from '../../src/telemetry/activity.ts'
-import { invalid } from '../../src/wire/error-detail.ts'
+import { invalid } from '../../src/wire/errors/error-detail.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 function recording() {

@@ -7,16 +7,16 @@ import { mergeReports, nodeReport } from '../../src/telemetry/clients/reports.ts
 import { CAPACITY } from '../../src/telemetry/clients/sketch.ts'
 import { methodOfRead, methodOfWrite } from '../../src/requests/kv-methods.ts'
 import { type Method, Request } from '../../src/requests/request.ts'
-import { clientsReport, type ClientsReport, type HotKey } from '../../src/wire/clients.ts'
+import { clientsReport, type ClientsReport, type HotKey } from '../../src/wire/admin/clients.ts'
 import {
   decodeCommand,
   encodeCommand,
   readAddress,
   withAddress,
   withoutUnknownFields,
-} from '../../src/wire/command.ts'
-import { WHOLE_RANGE } from '../../src/wire/range.ts'
-import { EncodedEntries, type ReadRequest } from '../../src/wire/reads.ts'
+} from '../../src/wire/log/command.ts'
+import { WHOLE_RANGE } from '../../src/wire/keys/range.ts'
+import { EncodedEntries, type ReadRequest } from '../../src/wire/keys/reads.ts'
 import type { Operation } from '../../src/wire/types.ts'
 import { commandOf, NO_SESSION } from '../../src/wire/unary/header.ts'
 import { ManualClock } from '../support/manual-clock.ts'

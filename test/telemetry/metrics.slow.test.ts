@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { METRICS, type Reading } from '../../src/telemetry/metrics.ts'
-import { archiveStatus } from '../../src/wire/archive.ts'
-import { followStatus } from '../../src/wire/follow.ts'
+import { archiveStatus } from '../../src/wire/recovery/archive.ts'
+import { followStatus } from '../../src/wire/recovery/follow.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 
 const read = (name: string, reading: object) =>

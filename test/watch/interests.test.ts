@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { IntervalTree, keyOf } from '../../src/watch/interval-tree.ts'
-import { keyAfter, type KeyRange, prefixEnd } from '../../src/wire/range.ts'
+import { keyAfter, type KeyRange, prefixEnd } from '../../src/wire/keys/range.ts'
 
 const bytes = fc.uint8Array({ maxLength: 3, min: 0xfe })
 const range = fc.oneof(

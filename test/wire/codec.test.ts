@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { describe, it } from 'node:test'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
-import { bool, bytes, list, message, optional, string, uint } from '../../src/wire/codec.ts'
-import { decodeCommand, encodeCommand } from '../../src/wire/command.ts'
-import { WireError } from '../../src/wire/protobuf.ts'
+import { bool, bytes, list, message, optional, string, uint } from '../../src/wire/encoding/codec.ts'
+import { decodeCommand, encodeCommand } from '../../src/wire/log/command.ts'
+import { WireError } from '../../src/wire/encoding/protobuf.ts'
 
 interface Part {
   readonly name: string
@@ -81,7 +81,7 @@ describe('a message defined by its fields', () => {
       operation: { type: 'delete', key: Buffer.from('k') },
     }
     const encoded = Buffer.from(encodeCommand(command as never)).toString('hex')
-    const source = new URL('../../src/wire/command.ts', import.meta.url)
+    const source = new URL('../../src/wire/log/command.ts', import.meta.url)
     const script = `
       import { decodeCommand, encodeCommand } from ${JSON.stringify(source.href)}
       let bytes = Buffer.from('${encoded}', 'hex')

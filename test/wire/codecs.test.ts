@@ -1,7 +1,7 @@
 import { describe } from 'node:test'
 import fc from 'fast-check'
-import { statusResponse } from '../../src/wire/cluster.ts'
-import { configurationCodec } from '../../src/wire/configuration.ts'
+import { statusResponse } from '../../src/wire/admin/cluster.ts'
+import { configurationCodec } from '../../src/wire/log/configuration.ts'
 import {
   decodeCommand,
   decodeSessionChange,
@@ -9,8 +9,8 @@ import {
   encodeCommand,
   encodeSessionChange,
   encodeTimeStamp,
-} from '../../src/wire/command.ts'
-import { decodeErrorDetail, encodeErrorDetail } from '../../src/wire/error-detail.ts'
+} from '../../src/wire/log/command.ts'
+import { decodeErrorDetail, encodeErrorDetail } from '../../src/wire/errors/error-detail.ts'
 import {
   commandResult,
   decodeClientFrame,
@@ -22,11 +22,11 @@ import {
   type ClientRequest,
   type ClientRequestBody,
   type ServerResponse,
-} from '../../src/wire/frames.ts'
-import { decodeLogState, encodeLogState } from '../../src/wire/log-state.ts'
-import { encodeHello } from '../../src/wire/hello.ts'
-import { decodePeerFrame, encodePeerFrame } from '../../src/wire/message.ts'
-import { WireError } from '../../src/wire/protobuf.ts'
+} from '../../src/wire/exchange/frames.ts'
+import { decodeLogState, encodeLogState } from '../../src/wire/log/log-state.ts'
+import { encodeHello } from '../../src/wire/peers/hello.ts'
+import { decodePeerFrame, encodePeerFrame } from '../../src/wire/peers/message.ts'
+import { WireError } from '../../src/wire/encoding/protobuf.ts'
 import type { Command, SessionChange } from '../../src/wire/types.ts'
 import { bytes, testContract, text, uint, uint32 } from './oracle.ts'
 import {

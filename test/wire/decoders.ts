@@ -17,37 +17,47 @@ import {
   initialCursor,
   decodeSnapshotMeta,
 } from '../../src/storage/snapshot/chunk.ts'
-import { archiveStatus, setArchiveRequest } from '../../src/wire/archive.ts'
-import * as commands from '../../src/wire/command.ts'
-import { configurationCodec } from '../../src/wire/configuration.ts'
-import { decodeEntries } from '../../src/wire/entry.ts'
-import { decodeErrorDetail, encodeErrorDetail } from '../../src/wire/error-detail.ts'
-import { decodeHeldWrites, decodeRecovery } from '../../src/wire/fast-writes.ts'
-import { decodeApplied, decodeClientFrame, decodeServerFrame, encodeApplied } from '../../src/wire/frames.ts'
-import { decodeExpiry, encodeExpiry } from '../../src/wire/expiry.ts'
-import { decodeLogState } from '../../src/wire/log-state.ts'
-import { decodePeerFrame } from '../../src/wire/message.ts'
-import { WireError } from '../../src/wire/protobuf.ts'
-import { accessChange, accessTable } from '../../src/wire/access-control.ts'
-import { decodeSnapshotFrame } from '../../src/wire/snapshot-frame.ts'
+import { archiveStatus, setArchiveRequest } from '../../src/wire/recovery/archive.ts'
+import * as commands from '../../src/wire/log/command.ts'
+import { configurationCodec } from '../../src/wire/log/configuration.ts'
+import { decodeEntries } from '../../src/wire/log/entry.ts'
+import { decodeErrorDetail, encodeErrorDetail } from '../../src/wire/errors/error-detail.ts'
+import { decodeHeldWrites, decodeRecovery } from '../../src/wire/exchange/fast-writes.ts'
+import {
+  decodeApplied,
+  decodeClientFrame,
+  decodeServerFrame,
+  encodeApplied,
+} from '../../src/wire/exchange/frames.ts'
+import { decodeExpiry, encodeExpiry } from '../../src/wire/log/expiry.ts'
+import { decodeLogState } from '../../src/wire/log/log-state.ts'
+import { decodePeerFrame } from '../../src/wire/peers/message.ts'
+import { WireError } from '../../src/wire/encoding/protobuf.ts'
+import { accessChange, accessTable } from '../../src/wire/access/access-control.ts'
+import { decodeSnapshotFrame } from '../../src/wire/peers/snapshot-frame.ts'
 import { closeSessionResponse } from '../../src/wire/unary/sessions.ts'
 import { EXAMPLES } from '../recorded/examples.ts'
-import { leaseListRequest, leaseListResponse, locksRequest, locksResponse } from '../../src/wire/locks.ts'
-import { NO_USAGE, usageReport, usageRequest } from '../../src/wire/usage.ts'
-import type { Codec } from '../../src/wire/codec.ts'
-import { emptyMessage, limitsResponse } from '../../src/wire/limits.ts'
+import {
+  leaseListRequest,
+  leaseListResponse,
+  locksRequest,
+  locksResponse,
+} from '../../src/wire/admin/locks.ts'
+import { NO_USAGE, usageReport, usageRequest } from '../../src/wire/admin/usage.ts'
+import type { Codec } from '../../src/wire/encoding/codec.ts'
+import { emptyMessage, limitsResponse } from '../../src/wire/access/limits.ts'
 import { accessControl } from '../recorded/access-control.ts'
 import {
   archiveOrStandbyChange,
   archiveAndStandbyState,
   NO_ARCHIVE_OR_STANDBY,
-} from '../../src/wire/archive-and-standby.ts'
-import { EMPTY_RECORD, recordedLease, revisionRecord } from '../../src/wire/revision-record.ts'
-import { followRequest, followResponse, followStatus } from '../../src/wire/follow.ts'
-import { statusRequest } from '../../src/wire/cluster.ts'
-import { logLevelRequest, logLevelResponse } from '../../src/wire/log-level.ts'
+} from '../../src/wire/recovery/archive-and-standby.ts'
+import { EMPTY_RECORD, recordedLease, revisionRecord } from '../../src/wire/recovery/revision-record.ts'
+import { followRequest, followResponse, followStatus } from '../../src/wire/recovery/follow.ts'
+import { statusRequest } from '../../src/wire/admin/cluster.ts'
+import { logLevelRequest, logLevelResponse } from '../../src/wire/admin/log-level.ts'
 import { jobHandle } from '../../src/wire/unary/locks.ts'
-import { ping } from '../../src/wire/ping.ts'
+import { ping } from '../../src/wire/peers/ping.ts'
 import { changeRightsRequest, changeRightsResponse } from '../../src/wire/commands/rights.ts'
 
 type Bytes = Uint8Array

@@ -18,7 +18,7 @@ import {
   encodeErrorDetail,
   receivedDiagnosis,
   toError,
-} from '../../src/wire/error-detail.ts'
+} from '../../src/wire/errors/error-detail.ts'
 
 describe('a diagnosis', () => {
   it('crosses the wire, and decides the exit code and the advice whatever the message says', () => {

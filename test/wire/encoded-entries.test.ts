@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { EncodedEntries } from '../../src/wire/reads.ts'
+import { EncodedEntries } from '../../src/wire/keys/reads.ts'
 import { rangeResponse } from '../../src/wire/unary/reads.ts'
 import { keyEntry } from './values.ts'
 

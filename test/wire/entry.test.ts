@@ -10,9 +10,9 @@ import {
   encodedRuns,
   sealEntries,
   verifyChain,
-} from '../../src/wire/entry.ts'
-import { decodePeerFrame, encodePeerFrame } from '../../src/wire/message.ts'
-import { WireError } from '../../src/wire/protobuf.ts'
+} from '../../src/wire/log/entry.ts'
+import { decodePeerFrame, encodePeerFrame } from '../../src/wire/peers/message.ts'
+import { WireError } from '../../src/wire/encoding/protobuf.ts'
 import { normal, oracleOf, RUNS } from './oracle.ts'
 import { position, proposals } from './values.ts'
 

@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import * as errors from '../../src/errors.ts'
-import { decodeErrorDetail, encodeErrorDetail, refusalFor, toError } from '../../src/wire/error-detail.ts'
+import {
+  decodeErrorDetail,
+  encodeErrorDetail,
+  refusalFor,
+  toError,
+} from '../../src/wire/errors/error-detail.ts'
 import { oracleOf } from './oracle.ts'
 
 const leader = { id: 'n2', clientAddress: 'localhost:7002', term: 5 }

@@ -1,16 +1,16 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { decodeCommand, encodeCommand } from '../../src/wire/command.ts'
+import { decodeCommand, encodeCommand } from '../../src/wire/log/command.ts'
 import {
   decodeClientFrame,
   decodeServerFrame,
   encodeClientFrame,
   ServerFrameWriter,
   type ClientRequest,
-} from '../../src/wire/frames.ts'
-import { decodePeerFrame } from '../../src/wire/message.ts'
-import { MAX_ITEMS, WireError } from '../../src/wire/protobuf.ts'
-import { MAX_REQUEST_ITEMS } from '../../src/wire/reads.ts'
+} from '../../src/wire/exchange/frames.ts'
+import { decodePeerFrame } from '../../src/wire/peers/message.ts'
+import { MAX_ITEMS, WireError } from '../../src/wire/encoding/protobuf.ts'
+import { MAX_REQUEST_ITEMS } from '../../src/wire/keys/reads.ts'
 import { getManyRequest } from '../../src/wire/unary/reads.ts'
 import { putManyRequest } from '../../src/wire/commands/put-many.ts'
 import { normal, oracleOf } from './oracle.ts'

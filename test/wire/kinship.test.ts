@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { kinshipOf, withAncestors } from '../../src/wire/kinship.ts'
+import { kinshipOf, withAncestors } from '../../src/wire/admin/kinship.ts'
 import type { ClusterIds, ClusterRef } from '../../src/wire/types.ts'
 
 /** `east:2 west:1 east` is the cluster east with identity 2, which continues west, and an east of unknown identity. */

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { InvalidArgumentError } from '../../src/errors.ts'
-import { readHeldLocks } from '../../src/wire/lock-holders.ts'
-import { permitsValue } from '../../src/wire/lock-queue.ts'
-import { type Contender, MAX_LISTED, MAX_QUEUE_DEPTH } from '../../src/wire/locks.ts'
+import { readHeldLocks } from '../../src/coordination/lock-holders.ts'
+import { permitsValue } from '../../src/coordination/lock-queue.ts'
+import { type Contender, MAX_LISTED, MAX_QUEUE_DEPTH } from '../../src/wire/admin/locks.ts'
 
 function contender(permits: number, isElection = false): Contender {
   const value = Buffer.from(permitsValue(permits))

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { findNeighbors } from '../../src/wire/lock-queue.ts'
+import { findNeighbors } from '../../src/coordination/lock-queue.ts'
 
 /** Searches keys with these create revisions, in this order. Negative numbers are keys that are not places. */
 async function search(token: number, revisions: readonly number[]) {

@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import { Reader, WireError, WireType, Writer } from '../../src/wire/protobuf.ts'
+import { Reader, WireError, WireType, Writer } from '../../src/wire/encoding/protobuf.ts'
 
 /** A field of an encoded message. Content that could be a nested message has its own fields. */
 interface Field {

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { decodeCommand, encodeCommand } from '../../src/wire/command.ts'
+import { decodeCommand, encodeCommand } from '../../src/wire/log/command.ts'
 import { Level } from '../../src/wire/feature-level.ts'
 import {
   featureLevelOfArchiveOrStandby,
   type ArchiveOrStandbyChange,
-} from '../../src/wire/archive-and-standby.ts'
+} from '../../src/wire/recovery/archive-and-standby.ts'
 import { loadProtos } from '../../src/wire/proto.ts'
-import { NO_BYTES, Writer } from '../../src/wire/protobuf.ts'
+import { NO_BYTES, Writer } from '../../src/wire/encoding/protobuf.ts'
 import {
   type Condition,
   NO_STEPS,

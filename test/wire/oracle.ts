@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import fc from 'fast-check'
 import { loadProtos } from '../../src/wire/proto.ts'
-import { WireError } from '../../src/wire/protobuf.ts'
+import { WireError } from '../../src/wire/encoding/protobuf.ts'
 
 /** The codec that proto-loader and protobufjs build from the .proto files. Our codecs are tested against it. */
 interface Oracle {

@@ -1,7 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { NO_BYTES, Reader, varintSize, WireError, WireType, Writer } from '../../src/wire/protobuf.ts'
+import {
+  NO_BYTES,
+  Reader,
+  varintSize,
+  WireError,
+  WireType,
+  Writer,
+} from '../../src/wire/encoding/protobuf.ts'
 import { RUNS, text, uint } from './oracle.ts'
 
 const hex = (text: string): Reader => new Reader(Buffer.from(text, 'hex'))

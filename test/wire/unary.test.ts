@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { watchRequest, watchResponse } from '../../src/wire/watch.ts'
-import { WireError } from '../../src/wire/protobuf.ts'
-import type { Consistency } from '../../src/wire/reads.ts'
+import { watchRequest, watchResponse } from '../../src/wire/keys/watch.ts'
+import { WireError } from '../../src/wire/encoding/protobuf.ts'
+import type { Consistency } from '../../src/wire/keys/reads.ts'
 import type { Command } from '../../src/wire/types.ts'
 import {
   getManyRequest,

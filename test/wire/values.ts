@@ -3,11 +3,11 @@ import { EntryKind, type LogPosition, type NodeId, type Proposal } from '../../s
 import type { Message } from '../../src/raft/messages.ts'
 import type { Configuration } from '../../src/raft/configuration.ts'
 import { type ErrorReason, REASONS } from '../../src/errors.ts'
-import type { ErrorDetail } from '../../src/wire/error-detail.ts'
-import type { Consistency } from '../../src/wire/frames.ts'
-import { sealEntries } from '../../src/wire/entry.ts'
-import type { LeaseQuery, LeaseStatus } from '../../src/wire/leases.ts'
-import type { RangeQuery } from '../../src/wire/range.ts'
+import type { ErrorDetail } from '../../src/wire/errors/error-detail.ts'
+import type { Consistency } from '../../src/wire/exchange/frames.ts'
+import { sealEntries } from '../../src/wire/log/entry.ts'
+import type { LeaseQuery, LeaseStatus } from '../../src/wire/keys/leases.ts'
+import type { RangeQuery } from '../../src/wire/keys/range.ts'
 import type {
   Condition,
   Step,

@@ -6,7 +6,11 @@ import type { Span } from '../../../src/backup/archive/catalog.ts'
 import { toFrame } from '../../../src/backup/archive/segment.ts'
 import { DamagedDataError, WrongDirectoryError } from '../../../src/errors.ts'
 import type { Cipher } from '../../../src/backup/encryption.ts'
-import { EMPTY_RECORD, revisionRecord, type RevisionRecord } from '../../../src/wire/revision-record.ts'
+import {
+  EMPTY_RECORD,
+  revisionRecord,
+  type RevisionRecord,
+} from '../../../src/wire/recovery/revision-record.ts'
 import { archiveIn } from '../../../test/backup/archive/support.ts'
 import { drain, EMPTY, joinParts, splitParts, type Target } from '../target.ts'
 import { backupInputOf, backupOf, recordedBackup } from './backup.ts'
@@ -65,7 +69,7 @@ const compress = (block: Buffer): Buffer => toFrame(deflateRawSync(block))
 /** An input is the start of the body as it is stored, followed by blocks to compress. */
 const records: Target = {
   name: 'segment-1',
-  covers: ['backup/archive/', 'wire/codec.ts', 'wire/protobuf.ts'],
+  covers: ['backup/archive/', 'wire/encoding/codec.ts', 'wire/encoding/protobuf.ts'],
   isAsync: true,
   seeds: () => [joinParts(EMPTY, SEVENTH, EIGHTH), compress(SEVENTH)],
   run(input) {

@@ -13,7 +13,7 @@ import { AGE } from '../../../src/backup/encryption.ts'
 import { readParts } from '../../../src/backup/format.ts'
 import { nullDestination } from '../../../src/storage/snapshot/builder.ts'
 import { chunkChecksum, decodeChunk } from '../../../src/storage/snapshot/chunk.ts'
-import { WireError } from '../../../src/wire/protobuf.ts'
+import { WireError } from '../../../src/wire/encoding/protobuf.ts'
 import { KEYS } from '../../../test/backup/archive/support.ts'
 import { drain, EMPTY, joinParts, splitParts, type Target } from '../target.ts'
 

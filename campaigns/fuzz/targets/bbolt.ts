@@ -46,7 +46,7 @@ let scratchFile: Promise<FileHandle> | undefined
 
 export const BBOLT: Target = {
   name: 'bbolt',
-  covers: ['backup/etcd-snapshot/', 'wire/codec.ts', 'wire/protobuf.ts'],
+  covers: ['backup/etcd-snapshot/', 'wire/encoding/codec.ts', 'wire/encoding/protobuf.ts'],
   isAsync: true,
   seeds: () =>
     ['3.4', '3.7'].map((version) => {

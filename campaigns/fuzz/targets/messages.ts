@@ -103,7 +103,7 @@ function fastPathFields(handlerOf: typeof simpleGetHandler, request: Buffer): Ui
 /** The hand-written fast paths must agree with the generic decoder, and whatever that decodes must be translatable. */
 const etcd: Target = {
   name: 'etcd-requests',
-  covers: ['api/etcd/kv/', 'wire/transaction.ts'],
+  covers: ['api/etcd/kv/', 'wire/keys/transaction.ts'],
   isAsync: false,
   seeds: () =>
     REQUESTS.slice(0, 4).map(([, , body], i) => {

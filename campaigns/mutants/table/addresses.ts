@@ -73,7 +73,7 @@ export const ADDRESSES: readonly Mutant[] = [
     mistake: 'A watch waits for each advertised address, although only the load balancer has ever worked',
     edits: [
       {
-        file: 'src/client/feed-stream.ts',
+        file: 'src/client/watches/feed-stream.ts',
         find: 'addresses.configured.includes(endpoint) && !addresses.mayBeBalancer(endpoint)',
         replace: '!addresses.mayBeBalancer(endpoint)',
       },

@@ -39,7 +39,7 @@ export const COUNTERS: readonly Mutant[] = [
     mistake: 'The step of a transaction is sent without its bounds',
     edits: [
       {
-        file: 'src/client/transaction.ts',
+        file: 'src/client/keys/transaction.ts',
         find: "{ ...fields, type: 'put',",
         replace: "{ ...fields, min: undefined, max: undefined, type: 'put',",
       },
@@ -51,7 +51,7 @@ export const COUNTERS: readonly Mutant[] = [
     mistake: 'An update overwrites a value that its function has not seen',
     edits: [
       {
-        file: 'src/client/updates.ts',
+        file: 'src/client/keys/updates.ts',
         find: 'return client.cas(keys[0]!, condition,',
         replace:
           'if (entries[0]) return client.transaction({ then: [{ put: keys[0]!, value: values[0]! }] }, options)\n    return client.cas(keys[0]!, condition,',
@@ -64,7 +64,7 @@ export const COUNTERS: readonly Mutant[] = [
     mistake: 'An update of several keys misses a change to any but the last',
     edits: [
       {
-        file: 'src/client/updates.ts',
+        file: 'src/client/keys/updates.ts',
         find: '{ if: unchanged, then }',
         replace: '{ if: unchanged.slice(-1), then }',
       },

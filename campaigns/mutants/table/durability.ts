@@ -218,7 +218,7 @@ export const DURABILITY: readonly Mutant[] = [
     mistake: 'Entry checksums are written but never verified, so flipped bits are served',
     edits: [
       {
-        file: 'src/wire/entry.ts',
+        file: 'src/wire/log/entry.ts',
         find: `  if (seed !== undefined && crc32(reader.buffer.subarray(body, covered), seed) !== checksum) {`,
         replace: `  if (seed !== undefined && crc32(reader.buffer.subarray(body, covered), seed) < 0) {`,
       },

@@ -43,7 +43,7 @@ export const IMPAIRMENTS: readonly Mutant[] = [
     mistake: 'A command gives its whole timeout to a silent first endpoint',
     edits: [
       {
-        file: 'src/client/cluster-call.ts',
+        file: 'src/client/network/cluster-call.ts',
         find: 'if (now < headStartEnd) return headStartEnd',
         replace: 'if (headStartEnd > -Infinity) return Infinity',
       },
@@ -55,7 +55,7 @@ export const IMPAIRMENTS: readonly Mutant[] = [
     mistake: 'A command sends a write again although it may have been applied',
     edits: [
       {
-        file: 'src/client/cluster-call.ts',
+        file: 'src/client/network/cluster-call.ts',
         find: '|| error.outcomeUnknown ||',
         replace: '||',
       },
@@ -67,7 +67,7 @@ export const IMPAIRMENTS: readonly Mutant[] = [
     mistake: 'A command takes any node that knows a leader for current',
     edits: [
       {
-        file: 'src/client/cluster-call.ts',
+        file: 'src/client/network/cluster-call.ts',
         find: ' && isStale !== true',
         replace: ' && isStale !== null',
       },

@@ -38,7 +38,7 @@ export const JOBS: readonly Mutant[] = [
       "The record does not take the place of the lock's key, so a quota refuses it after the job has run",
     edits: [
       {
-        file: 'src/wire/job-transactions.ts',
+        file: 'src/coordination/job-transactions.ts',
         find: '...releaseTransaction(lock)',
         replace: '...releaseTransaction(lock), then: []',
       },
@@ -84,7 +84,7 @@ export const JOBS: readonly Mutant[] = [
   {
     name: 'jobs-foreign-value-overwritten',
     mistake: 'The record replaces a value that was written to ID/done while the job ran',
-    edits: [{ file: 'src/wire/job-transactions.ts', find: '[hasNoRecord(job)]', replace: '[]' }],
+    edits: [{ file: 'src/coordination/job-transactions.ts', find: '[hasNoRecord(job)]', replace: '[]' }],
     caughtBy: swarm('jobs'),
   },
   {
@@ -92,7 +92,7 @@ export const JOBS: readonly Mutant[] = [
     mistake: 'A waiter fails when an outage outlasts its lease, so nobody runs the job',
     edits: [
       {
-        file: 'src/client/queue.ts',
+        file: 'src/client/locks/queue.ts',
         find: 'unusedLeases >= MAX_UNUSED_LEASES',
         replace: 'unusedLeases <= MAX_UNUSED_LEASES',
       },
@@ -102,7 +102,9 @@ export const JOBS: readonly Mutant[] = [
   {
     name: 'jobs-close-frees-lock',
     mistake: 'Closing the client releases a lock while its task still runs',
-    edits: [{ file: 'src/client/leases.ts', find: '!spared.has(`${held.id}`)', replace: 'spared.size >= 0' }],
+    edits: [
+      { file: 'src/client/leases/leases.ts', find: '!spared.has(`${held.id}`)', replace: 'spared.size >= 0' },
+    ],
     caughtBy: swarm('jobs'),
   },
   {
@@ -110,7 +112,7 @@ export const JOBS: readonly Mutant[] = [
     mistake: 'The stop signal ends only the wait, and never reaches the task',
     edits: [
       {
-        file: 'src/client/locks.ts',
+        file: 'src/client/locks/locks.ts',
         find: 'anyOf(this.#ended.signal, this.#stopped.signal, stopSignal)',
         replace: 'anyOf(this.#ended.signal, this.#stopped.signal, stopSignal && undefined)',
       },
@@ -122,7 +124,7 @@ export const JOBS: readonly Mutant[] = [
     mistake: 'A lock that is lost to an expired token blames an unreachable cluster',
     edits: [
       {
-        file: 'src/client/leases.ts',
+        file: 'src/client/leases/leases.ts',
         find: 'renewalError(held, lateMs,',
         replace: 'renewalError({ ...held, refusal: undefined }, lateMs,',
       },
@@ -134,7 +136,7 @@ export const JOBS: readonly Mutant[] = [
     mistake: 'A lock whose watch is refused claims that its key was deleted',
     edits: [
       {
-        file: 'src/client/locks.ts',
+        file: 'src/client/locks/locks.ts',
         find: 'this.lose(error as BalsaError)',
         replace: "this.lose(keyGoneError(error ? this.key : ''))",
       },
@@ -156,7 +158,9 @@ export const JOBS: readonly Mutant[] = [
   {
     name: 'locks-partial-preview-trusted',
     mistake: 'A lock counts as free although its holder is beyond the keys that the join has read',
-    edits: [{ file: 'src/wire/lock-transactions.ts', find: ' || preview.rest?.more === true', replace: '' }],
+    edits: [
+      { file: 'src/coordination/lock-transactions.ts', find: ' || preview.rest?.more === true', replace: '' },
+    ],
     caughtBy: tests('client/locks'),
   },
   {
@@ -164,7 +168,7 @@ export const JOBS: readonly Mutant[] = [
     mistake: 'A lock is granted by a response that arrives after its lease has expired',
     edits: [
       {
-        file: 'src/client/leases.ts',
+        file: 'src/client/leases/leases.ts',
         find: 'this.#clock.now() >= held.renewAt',
         replace: 'held.renewAt < 0',
       },
@@ -176,7 +180,7 @@ export const JOBS: readonly Mutant[] = [
     mistake: 'A caller that gives up leaves the key of a join that has had no response',
     edits: [
       {
-        file: 'src/client/leases.ts',
+        file: 'src/client/leases/leases.ts',
         find: 'if (error.outcomeUnknown)',
         replace: 'if (error.outcomeUnknown && ttlMs < 0)',
       },
@@ -188,7 +192,7 @@ export const JOBS: readonly Mutant[] = [
     mistake: 'A new job starts although its named lock is held',
     edits: [
       {
-        file: 'src/wire/job-transactions.ts',
+        file: 'src/coordination/job-transactions.ts',
         find: 'locks.map(queueOf)',
         replace: 'locks.slice(0, 1).map(queueOf)',
       },
@@ -200,7 +204,7 @@ export const JOBS: readonly Mutant[] = [
     mistake: 'The retention of a record includes the time of its task',
     edits: [
       {
-        file: 'src/wire/job-transactions.ts',
+        file: 'src/coordination/job-transactions.ts',
         find: 'rememberMs + spareMsOf(rememberMs)',
         replace: 'rememberMs',
       },
@@ -310,7 +314,7 @@ export const JOBS: readonly Mutant[] = [
   {
     name: 'jobs-mirror-keeps-deleted-keys',
     mistake: 'A mirror that reloads after a compaction keeps the keys that were deleted in the meantime',
-    edits: [{ file: 'src/client/mirror.ts', find: '!latest.has(name)', replace: "name === ''" }],
+    edits: [{ file: 'src/client/watches/mirror.ts', find: '!latest.has(name)', replace: "name === ''" }],
     caughtBy: swarm('jobs', 'history-limits'),
   },
   {
@@ -318,7 +322,7 @@ export const JOBS: readonly Mutant[] = [
     mistake: 'A wait for a revision ends when the mirror has the one before',
     edits: [
       {
-        file: 'src/client/revision-waiters.ts',
+        file: 'src/client/watches/revision-waiters.ts',
         find: 'waiter.revision <= reached',
         replace: 'waiter.revision <= reached + 1',
       },
@@ -329,7 +333,11 @@ export const JOBS: readonly Mutant[] = [
     name: 'jobs-mirror-revision-lags',
     mistake: "In a listener, a mirror's revision is older than its contents",
     edits: [
-      { file: 'src/client/mirror.ts', find: 'changes[0]!.revision', replace: 'changes[0]!.revision - 1' },
+      {
+        file: 'src/client/watches/mirror.ts',
+        find: 'changes[0]!.revision',
+        replace: 'changes[0]!.revision - 1',
+      },
     ],
     caughtBy: swarm('jobs'),
   },

@@ -69,7 +69,7 @@ export const RESENDS: readonly Mutant[] = [
   ),
   mutant('origin-ignored', "A node takes another node's entry for that of its own write", [
     {
-      file: 'src/wire/write-tag.ts',
+      file: 'src/wire/log/write-tag.ts',
       find: `SEQUENCE_OFFSET) === origin`,
       replace: `SEQUENCE_OFFSET) !== -origin`,
     },

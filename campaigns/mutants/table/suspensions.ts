@@ -42,7 +42,11 @@ export const SUSPENSIONS: readonly Mutant[] = [
     name: 'suspended-holder-renews-late',
     mistake: 'A holder that wakes waits for its next regular renewal',
     edits: [
-      { file: 'src/client/leases.ts', find: 'held.renewAt = now.monotonicMs', replace: 'held.renewAt += 0' },
+      {
+        file: 'src/client/leases/leases.ts',
+        find: 'held.renewAt = now.monotonicMs',
+        replace: 'held.renewAt += 0',
+      },
     ],
     caughtBy: swarm('suspended-client'),
   },
@@ -50,7 +54,11 @@ export const SUSPENSIONS: readonly Mutant[] = [
     name: 'suspended-holder-works-offline',
     mistake: 'A holder that wakes offline works for the rest of its TTL',
     edits: [
-      { file: 'src/client/leases.ts', find: 'held.graceMs -= WAKE_CHECK_MS', replace: 'held.graceMs -= 0' },
+      {
+        file: 'src/client/leases/leases.ts',
+        find: 'held.graceMs -= WAKE_CHECK_MS',
+        replace: 'held.graceMs -= 0',
+      },
     ],
     caughtBy: swarm('suspended-client'),
   },
@@ -59,7 +67,7 @@ export const SUSPENSIONS: readonly Mutant[] = [
     mistake: 'A lease is given up by the wall clock alone',
     edits: [
       {
-        file: 'src/client/leases.ts',
+        file: 'src/client/leases/leases.ts',
         find: 'held.graceMs = WAKE_GRACE_MS + 2 * held.roundTripMs',
         replace:
           'held.graceMs = WAKE_GRACE_MS; if (usedFraction > 1) this.#abandon(held, suspensionError(held))',

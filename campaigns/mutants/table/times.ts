@@ -43,7 +43,7 @@ export const TIMES: readonly Mutant[] = [
     mistake: 'A read as of a time includes later writes, and is not flagged',
     edits: [
       {
-        file: 'src/client/times.ts',
+        file: 'src/client/keys/times.ts',
         find: `if (revisionBefore >= revision)`,
         replace: `if (revisionBefore >= 0)`,
       },

@@ -43,7 +43,7 @@ export const TOKENS: readonly Mutant[] = [
     caughtBy: swarm('access-control'),
   },
   mutant('kept-after-refusal', 'A client whose token is refused does not ask its source for another', {
-    file: 'src/client/token-renewal.ts',
+    file: 'src/client/access/token-renewal.ts',
     find: `      this.#renewal = this.#renew(delayMs)\n`,
     replace: ``,
   }),

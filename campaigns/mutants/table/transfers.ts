@@ -132,7 +132,7 @@ export const TRANSFERS: readonly Mutant[] = [
     mistake: 'A new leader does not learn that an operator chose it',
     edits: [
       {
-        file: 'src/wire/message.ts',
+        file: 'src/wire/peers/message.ts',
         find: `message.isManual === true`,
         replace: `false`,
       },

@@ -1,4 +1,4 @@
-import type { MemberAction, MemberChangeRequest } from '../../../src/wire/members.ts'
+import type { MemberAction, MemberChangeRequest } from '../../../src/wire/admin/members.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { peerAddress } from '../engine/addresses.ts'
 import type { Rng } from '../engine/rng.ts'

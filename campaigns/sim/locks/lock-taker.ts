@@ -1,4 +1,4 @@
-import type { Lock } from '../../../src/client/locks.ts'
+import type { Lock } from '../../../src/client/locks/locks.ts'
 import { BalsaError, type ErrorCode } from '../../../src/errors.ts'
 import { MAX_TTL_MS } from '../workload/lease-holder.ts'
 import { Contender } from './contender.ts'

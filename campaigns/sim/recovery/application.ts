@@ -1,5 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import type { AccessControlChange } from '../../../src/client/access-control.ts'
+import type { AccessControlChange } from '../../../src/client/access/access-control.ts'
 import { BalsaError } from '../../../src/errors.ts'
 import { ROOT } from '../../../src/kv/access/access-control.ts'
 import type { Dial } from '../../../src/rpc/message-stream.ts'

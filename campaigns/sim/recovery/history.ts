@@ -1,7 +1,7 @@
 import { entriesOf } from '../../../src/backup/archive/reader/rebuild.ts'
 import type { KeyEntry, StateMachine } from '../../../src/kv/types.ts'
-import { NO_BYTES } from '../../../src/wire/protobuf.ts'
-import { WHOLE_RANGE } from '../../../src/wire/range.ts'
+import { NO_BYTES } from '../../../src/wire/encoding/protobuf.ts'
+import { WHOLE_RANGE } from '../../../src/wire/keys/range.ts'
 
 /** A key as stored in the model. */
 export interface Key {

@@ -1,6 +1,6 @@
 import type { NodeId } from '../../../src/raft/types.ts'
 import type { Standby } from '../../../src/standby/standby.ts'
-import type { ArchiveAndStandby } from '../../../src/wire/archive-and-standby.ts'
+import type { ArchiveAndStandby } from '../../../src/wire/recovery/archive-and-standby.ts'
 import type { Network } from '../engine/network.ts'
 import type { Stage } from '../stage.ts'
 import type { History, State } from './history.ts'

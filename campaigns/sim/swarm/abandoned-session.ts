@@ -1,7 +1,7 @@
 import { sizesFor } from '../../../src/config/memory.ts'
 import type { CommandResult } from '../../../src/kv/types.ts'
-import type { AccessChange } from '../../../src/wire/access-control.ts'
-import { NO_BYTES } from '../../../src/wire/protobuf.ts'
+import type { AccessChange } from '../../../src/wire/access/access-control.ts'
+import { NO_BYTES } from '../../../src/wire/encoding/protobuf.ts'
 import type { World } from '../world.ts'
 import { NOTHING } from './expiry-bound.ts'
 

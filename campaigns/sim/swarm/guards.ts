@@ -1,5 +1,5 @@
 import type { ConditionKind } from '../../../src/health/conditions.ts'
-import type { ErrorDetail } from '../../../src/wire/error-detail.ts'
+import type { ErrorDetail } from '../../../src/wire/errors/error-detail.ts'
 import type { SimulatedNode } from '../node.ts'
 import type { WorldView } from '../world-view.ts'
 

@@ -1,5 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import { callCluster } from '../../../src/client/cluster-call.ts'
+import { callCluster } from '../../../src/client/network/cluster-call.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { clientAddress } from '../engine/addresses.ts'
 import { CLIENT_STALL_TIMEOUT_MS, type Network } from '../engine/network.ts'

@@ -1,4 +1,4 @@
-import type { Mirror } from '../../../src/client/mirror.ts'
+import type { Mirror } from '../../../src/client/watches/mirror.ts'
 import type { Rng } from '../engine/rng.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'

@@ -1,8 +1,8 @@
-import type { Lease } from '../../../src/client/leases.ts'
+import type { Lease } from '../../../src/client/leases/leases.ts'
 import { BalsaError } from '../../../src/errors.ts'
-import { type ErrorDetail, errorIn, toError } from '../../../src/wire/error-detail.ts'
-import { waiterKey } from '../../../src/wire/lock-transactions.ts'
-import { NO_BYTES } from '../../../src/wire/protobuf.ts'
+import { type ErrorDetail, errorIn, toError } from '../../../src/wire/errors/error-detail.ts'
+import { waiterKey } from '../../../src/coordination/lock-transactions.ts'
+import { NO_BYTES } from '../../../src/wire/encoding/protobuf.ts'
 import {
   finishJobMethod,
   jobHandle,

@@ -1,4 +1,4 @@
-import { NO_BYTES } from '../../../src/wire/protobuf.ts'
+import { NO_BYTES } from '../../../src/wire/encoding/protobuf.ts'
 import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
 import type { NodeSetup } from '../node.ts'

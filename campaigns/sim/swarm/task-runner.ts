@@ -1,5 +1,5 @@
 import type { OnceResult } from '../../../src/client/jobs/once.ts'
-import { type Mirror, waitForRevision } from '../../../src/client/mirror.ts'
+import { type Mirror, waitForRevision } from '../../../src/client/watches/mirror.ts'
 import { AbortedError, BalsaError } from '../../../src/errors.ts'
 import { expectDeadHolderExpiry } from './expiry-bound.ts'
 import type { Swarm } from './swarm.ts'

@@ -1,5 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import type { Entry } from '../../../src/client/results.ts'
+import type { Entry } from '../../../src/client/calls/results.ts'
 import { BalsaError } from '../../../src/errors.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'

@@ -1,5 +1,5 @@
 import type { OnceResult } from '../../../src/client/jobs/once.ts'
-import type { Lock } from '../../../src/client/locks.ts'
+import type { Lock } from '../../../src/client/locks/locks.ts'
 import { BalsaError, JobNotRecordedError, LockLostError, TaskStoppedError } from '../../../src/errors.ts'
 import type { Process } from '../engine/process.ts'
 import type { SimulatedAccess } from './access.ts'

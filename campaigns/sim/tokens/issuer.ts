@@ -1,6 +1,6 @@
 import { SWEEP_MS } from '../../../src/requests/call-guard.ts'
 import type { Environment } from '../../../src/server/assembly.ts'
-import { headerIn, type Issuer, NO_ISSUER } from '../../../src/wire/issuers.ts'
+import { headerIn, type Issuer, NO_ISSUER } from '../../../src/wire/access/issuers.ts'
 import type { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
 import type { WorldView } from '../world-view.ts'

@@ -1,5 +1,5 @@
 import type { StateMachine } from '../../../src/kv/types.ts'
-import { isOldKind, matchesPassword, parseToken } from '../../../src/wire/token.ts'
+import { isOldKind, matchesPassword, parseToken } from '../../../src/wire/access/token.ts'
 import type { Rng } from '../engine/rng.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import type { WorldView } from '../world-view.ts'

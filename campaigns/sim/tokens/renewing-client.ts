@@ -1,5 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import { refusesToken } from '../../../src/client/credentials.ts'
+import { refusesToken } from '../../../src/client/access/credentials.ts'
 import { BalsaError, CompactedError } from '../../../src/errors.ts'
 import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'

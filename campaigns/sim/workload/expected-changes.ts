@@ -1,4 +1,4 @@
-import type { Change } from '../../../src/client/results.ts'
+import type { Change } from '../../../src/client/calls/results.ts'
 import type { Ledger } from '../ledger.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 

@@ -1,5 +1,5 @@
 import { type BalsaClient, depsOf } from '../../../src/client/client.ts'
-import type { Lease } from '../../../src/client/leases.ts'
+import type { Lease } from '../../../src/client/leases/leases.ts'
 import { BalsaError } from '../../../src/errors.ts'
 import { Rng } from '../engine/rng.ts'
 import { Process } from '../engine/process.ts'

@@ -1,5 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import type { Entry } from '../../../src/client/results.ts'
+import type { Entry } from '../../../src/client/calls/results.ts'
 import { BalsaError } from '../../../src/errors.ts'
 
 export type Condition =

@@ -11,7 +11,7 @@ import type { WorldView } from '../world-view.ts'
 import { transientKeyRequest } from './client.ts'
 import { type ClientRequest, type Condition, isWrite, type Outcome } from './operation.ts'
 import { forBalsa, forEtcd, type Translation } from './unary-apis.ts'
-import { refusalFor } from '../../../src/wire/error-detail.ts'
+import { refusalFor } from '../../../src/wire/errors/error-detail.ts'
 
 /** Enough for a read to arrive while another one waits for its index. */
 const WORKERS = 2

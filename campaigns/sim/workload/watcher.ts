@@ -1,6 +1,6 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import type { Change } from '../../../src/client/results.ts'
-import type { Watch } from '../../../src/client/watch.ts'
+import type { Change } from '../../../src/client/calls/results.ts'
+import type { Watch } from '../../../src/client/watches/watch.ts'
 import { CompactedError } from '../../../src/errors.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'

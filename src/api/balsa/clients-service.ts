@@ -17,8 +17,8 @@ import {
   type KillClientRequest,
   killClientResponse,
   type KillClientResponse,
-} from '../../wire/clients.ts'
-import { type ErrorDetail, refusal, toError } from '../../wire/error-detail.ts'
+} from '../../wire/admin/clients.ts'
+import { type ErrorDetail, refusal, toError } from '../../wire/errors/error-detail.ts'
 import { operatorRefusal, expectedDetail } from './operator-method.ts'
 import type { PeerChannels } from '../../requests/peer-channels.ts'
 import type { Method } from '../../requests/request.ts'

@@ -9,7 +9,7 @@ import {
   type StatusResponse,
   type TransferLeadershipRequest,
   type TransferLeadershipResponse,
-} from '../../wire/cluster.ts'
+} from '../../wire/admin/cluster.ts'
 import { transferMethod } from '../../wire/services.ts'
 import { ActivityRecorder } from '../../telemetry/activity.ts'
 import type { RequestMeter } from '../../requests/request-meter.ts'

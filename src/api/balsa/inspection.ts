@@ -4,7 +4,7 @@ import type { Inspector } from '../../kv/types.ts'
 import type { LocalRead } from '../../replica/pending.ts'
 import type { Store } from '../../replica/store.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
-import { type ErrorDetail, invalid, toError } from '../../wire/error-detail.ts'
+import { type ErrorDetail, invalid, toError } from '../../wire/errors/error-detail.ts'
 import {
   type LeaseListRequest,
   leaseListRequest,
@@ -16,8 +16,8 @@ import {
   locksResponse,
   MAX_LISTED,
   MAX_QUEUE_DEPTH,
-} from '../../wire/locks.ts'
-import type { ReadResponse } from '../../wire/reads.ts'
+} from '../../wire/admin/locks.ts'
+import type { ReadResponse } from '../../wire/keys/reads.ts'
 import { leaseListMethod, locksMethod, usageMethod } from '../../wire/services.ts'
 import {
   MAX_USAGE_ROWS,
@@ -25,7 +25,7 @@ import {
   usageReport,
   type UsageRequest,
   usageRequest,
-} from '../../wire/usage.ts'
+} from '../../wire/admin/usage.ts'
 import type { Method, Request } from '../../requests/request.ts'
 import type { Router } from '../../requests/router.ts'
 import { guarded } from '../../error-handler.ts'

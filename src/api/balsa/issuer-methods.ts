@@ -17,7 +17,7 @@ import {
   type IssuerKeysRequest,
   tokenReport,
   type TokenReport,
-} from '../../wire/issuers.ts'
+} from '../../wire/access/issuers.ts'
 import { explainTokenMethod, issuerKeysMethod } from '../../wire/services.ts'
 import { operatorMethod } from './operator-method.ts'
 

@@ -1,16 +1,16 @@
 import { ADMIN_ONLY, ANY_USER } from '../../kv/access/permissions.ts'
 import { notLeader } from '../../replica/refusals.ts'
 import type { Replica } from '../../replica/replica.ts'
-import { accessChange } from '../../wire/access-control.ts'
-import { type ErrorDetail, invalid, refusal } from '../../wire/error-detail.ts'
+import { accessChange } from '../../wire/access/access-control.ts'
+import { type ErrorDetail, invalid, refusal } from '../../wire/errors/error-detail.ts'
 import {
   DEFAULT_SUBJECT,
   emptyMessage,
   isLimitAction,
   type LimitsResponse,
   limitsResponse,
-} from '../../wire/limits.ts'
-import { prefixEnd } from '../../wire/range.ts'
+} from '../../wire/access/limits.ts'
+import { prefixEnd } from '../../wire/keys/range.ts'
 import { limitsMethod, setLimitMethod } from '../../wire/services.ts'
 import type { CommandResult } from '../../wire/types.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'

@@ -1,12 +1,12 @@
 import type { Logger } from 'pino'
 import { LOG_LEVELS } from '../../config/settings.ts'
-import { invalid, refusal } from '../../wire/error-detail.ts'
+import { invalid, refusal } from '../../wire/errors/error-detail.ts'
 import {
   type LogLevelRequest,
   logLevelRequest,
   type LogLevelResponse,
   logLevelResponse,
-} from '../../wire/log-level.ts'
+} from '../../wire/admin/log-level.ts'
 import { logLevelMethod } from '../../wire/services.ts'
 import type { Method } from '../../requests/request.ts'
 import { nameOf } from '../../kv/access/identity.ts'

@@ -2,13 +2,13 @@ import { isWildcard } from '../../config/address.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { notLeader } from '../../replica/refusals.ts'
 import { splitAddress } from '../../rpc/dialed-connection.ts'
-import { type ErrorDetail, invalid } from '../../wire/error-detail.ts'
+import { type ErrorDetail, invalid } from '../../wire/errors/error-detail.ts'
 import {
   membersRequest,
   membersResponse,
   type MembersRequest,
   type MembersResponse,
-} from '../../wire/members.ts'
+} from '../../wire/admin/members.ts'
 import { membersMethod } from '../../wire/services.ts'
 import type { Method } from '../../requests/request.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'

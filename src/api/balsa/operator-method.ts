@@ -1,7 +1,7 @@
 import { BalsaError, StopError } from '../../errors.ts'
 import { notLeader } from '../../replica/refusals.ts'
 import type { Replica } from '../../replica/replica.ts'
-import { detailFrom, type ErrorDetail, refusal } from '../../wire/error-detail.ts'
+import { detailFrom, type ErrorDetail, refusal } from '../../wire/errors/error-detail.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import type { Method } from '../../requests/request.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'

@@ -1,6 +1,6 @@
 import { type Clock, waitAtMost } from '../../clock.ts'
 import { PEER_STATUS_TIMEOUT_MS } from '../../health/missing-status.ts'
-import type { StatusResponse } from '../../wire/cluster.ts'
+import type { StatusResponse } from '../../wire/admin/cluster.ts'
 import type { ReadStatus } from './cluster-service.ts'
 
 export interface PeerSurveyDeps {

@@ -2,9 +2,9 @@ import type { AccessControl } from '../../kv/access/access-control.ts'
 import { unauthenticated, bindingsOf, INVALID_TOKEN } from '../../kv/access/identity.ts'
 import { grpcError, internalStatus } from '../../rpc/grpc-errors.ts'
 import type { UnaryCall, UnaryHandler } from '../../rpc/unary-call.ts'
-import { invalid, type ErrorDetail } from '../../wire/error-detail.ts'
-import { WireError } from '../../wire/protobuf.ts'
-import { MAX_TOKEN_TTL_MS } from '../../wire/token.ts'
+import { invalid, type ErrorDetail } from '../../wire/errors/error-detail.ts'
+import { WireError } from '../../wire/encoding/protobuf.ts'
+import { MAX_TOKEN_TTL_MS } from '../../wire/access/token.ts'
 import {
   issueTokenRequest,
   issueTokenResponse,

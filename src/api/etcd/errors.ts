@@ -1,6 +1,6 @@
 import { status } from '../../rpc/status.ts'
 import type { ErrorReason } from '../../errors.ts'
-import type { ErrorDetail } from '../../wire/error-detail.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 
 /** An error worded exactly as in etcd, whose clients compare both the code and the text. */
 export class EtcdError extends Error {

@@ -1,7 +1,13 @@
 import { randomBytes } from 'node:crypto'
-import { list, message, unlessZero } from '../../wire/codec.ts'
-import { leaseId, type LeasePage, leasePages, type LeaseQuery, type LeaseStatus } from '../../wire/leases.ts'
-import { Writer } from '../../wire/protobuf.ts'
+import { list, message, unlessZero } from '../../wire/encoding/codec.ts'
+import {
+  leaseId,
+  type LeasePage,
+  leasePages,
+  type LeaseQuery,
+  type LeaseStatus,
+} from '../../wire/keys/leases.ts'
+import { Writer } from '../../wire/encoding/protobuf.ts'
 import { needsLeader, triesOtherNodes } from '../../rpc/caller-headers.ts'
 import { status } from '../../rpc/status.ts'
 import { EtcdError, errors } from './errors.ts'

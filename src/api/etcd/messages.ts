@@ -1,8 +1,8 @@
 import type { MethodDefinition, ServiceDefinition } from '@grpc/grpc-js'
 import { loadSync, type PackageDefinition } from '@grpc/proto-loader'
-import type { Writer } from '../../wire/protobuf.ts'
-import { writeLease } from '../../wire/leases.ts'
-import { keyEntrySize } from '../../wire/reads.ts'
+import type { Writer } from '../../wire/encoding/protobuf.ts'
+import { writeLease } from '../../wire/keys/leases.ts'
+import { keyEntrySize } from '../../wire/keys/reads.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { PROTOS } from '../../wire/proto.ts'
 

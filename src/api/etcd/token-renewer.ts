@@ -1,7 +1,7 @@
 import type { Caller } from '../../rpc/message-stream.ts'
 import type { Callers } from '../../requests/callers.ts'
-import { RENEWABLE_TOKEN_TTL_MS } from '../../wire/token.ts'
-import type { ReadResponse, ReadRequest } from '../../wire/reads.ts'
+import { RENEWABLE_TOKEN_TTL_MS } from '../../wire/access/token.ts'
+import type { ReadResponse, ReadRequest } from '../../wire/keys/reads.ts'
 import type { CommandResult, Operation } from '../../wire/types.ts'
 import { type Clock, timeOfDay } from '../../clock.ts'
 

@@ -2,8 +2,8 @@ import type { CallGuard } from '../../requests/call-guard.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import type { EventFormat } from '../../watch/events.ts'
 import type { WatchSink } from '../../watch/watches.ts'
-import type { KeyRange } from '../../wire/range.ts'
-import type { WatchEvent } from '../../wire/watch.ts'
+import type { KeyRange } from '../../wire/keys/range.ts'
+import type { WatchEvent } from '../../wire/keys/watch.ts'
 import type { QueueHost } from './host.ts'
 
 /** Unencoded events, or undefined if the watch has failed. */

@@ -1,9 +1,9 @@
 import type { Clock } from '../../clock.ts'
 import type { Replica } from '../../replica/replica.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
-import type { ErrorDetail } from '../../wire/error-detail.ts'
-import type { Branch } from '../../wire/lock-transactions.ts'
-import type { ReadRequest, ReadResponse } from '../../wire/reads.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
+import type { Branch } from '../../coordination/lock-transactions.ts'
+import type { ReadRequest, ReadResponse } from '../../wire/keys/reads.ts'
 import type { Transaction } from '../../wire/types.ts'
 import type { GracePeriods } from './grace-periods.ts'
 

@@ -7,7 +7,7 @@ import {
   permitsIn,
   type QueuePage,
   type QueueQuery,
-} from '../../wire/lock-queue.ts'
+} from '../../coordination/lock-queue.ts'
 import {
   deleteStep,
   entryIn,
@@ -18,9 +18,9 @@ import {
   only,
   putStep,
   wasCreatedAt,
-} from '../../wire/lock-transactions.ts'
-import { keyAfter, type KeyRange, prefixEnd, type RangeQuery, WHOLE_RANGE } from '../../wire/range.ts'
-import { keyString } from '../../wire/transaction.ts'
+} from '../../coordination/lock-transactions.ts'
+import { keyAfter, type KeyRange, prefixEnd, type RangeQuery, WHOLE_RANGE } from '../../wire/keys/range.ts'
+import { keyString } from '../../wire/keys/transaction.ts'
 import type { Condition, KeyEntry, Step } from '../../wire/types.ts'
 import type { BlockingCaller } from './blocking-caller.ts'
 import { changesOf } from './changes.ts'

@@ -5,7 +5,7 @@ import { Level } from '../../kv/feature-level.ts'
 import type { Meta } from '../../kv/layout.ts'
 import { abbreviateKey, AGE, type Cipher } from '../encryption.ts'
 import { damagedBackup, readParts } from '../format.ts'
-import type { RevisionRecord } from '../../wire/revision-record.ts'
+import type { RevisionRecord } from '../../wire/recovery/revision-record.ts'
 import {
   type BaseSummary,
   decodeEncryptedBase,

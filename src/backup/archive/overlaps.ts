@@ -1,4 +1,9 @@
-import { hasChanges, hasEvent, revisionRecord, type RevisionRecord } from '../../wire/revision-record.ts'
+import {
+  hasChanges,
+  hasEvent,
+  revisionRecord,
+  type RevisionRecord,
+} from '../../wire/recovery/revision-record.ts'
 import type { Span } from './catalog.ts'
 
 interface Cursor {

@@ -1,4 +1,4 @@
-import type { RevisionRecord } from '../../wire/revision-record.ts'
+import type { RevisionRecord } from '../../wire/recovery/revision-record.ts'
 import type { Span } from './catalog.ts'
 import { damagedSegment, framesOf, type Records, toFrame } from './segment.ts'
 import type { Content } from './stores/object-store.ts'

@@ -1,5 +1,5 @@
 import { setImmediate } from 'node:timers/promises'
-import { Reader, Writer } from '../../wire/protobuf.ts'
+import { Reader, Writer } from '../../wire/encoding/protobuf.ts'
 import type { Scratch, ScratchFile } from './scratch.ts'
 import { partitionPoint } from '../../binary-search.ts'
 

@@ -1,6 +1,15 @@
-import { bool, bytes, list, message, type MessageType, optional, string, uint } from '../../wire/codec.ts'
-import { leaseId } from '../../wire/leases.ts'
-import { noItemLimit } from '../../wire/revision-record.ts'
+import {
+  bool,
+  bytes,
+  list,
+  message,
+  type MessageType,
+  optional,
+  string,
+  uint,
+} from '../../wire/encoding/codec.ts'
+import { leaseId } from '../../wire/keys/leases.ts'
+import { noItemLimit } from '../../wire/recovery/revision-record.ts'
 
 // An etcd snapshot is a bbolt database followed by its SHA-256. bbolt's numbers are little-endian; etcd's are
 // big-endian.

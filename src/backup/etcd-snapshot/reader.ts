@@ -6,7 +6,7 @@ import { BitSet } from '../../kv/index/bit-set.ts'
 import { KeyIndex } from '../../kv/index/key-index.ts'
 import { MAX_FIRST_REVISION } from '../../kv/succession.ts'
 import type { ChangeMetadata } from '../../kv/rows/change.ts'
-import { WireError } from '../../wire/protobuf.ts'
+import { WireError } from '../../wire/encoding/protobuf.ts'
 import { type BoltEntry, BoltReader, MalformedError } from './bolt-reader.ts'
 import {
   HASH_BYTES,

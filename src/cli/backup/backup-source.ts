@@ -1,4 +1,4 @@
-import type { BackupStream } from '../../client/backup.ts'
+import type { BackupStream } from '../../client/admin/backup.ts'
 import type { CliContext } from '../context.ts'
 import type { GlobalOptions } from '../global-options.ts'
 import { explainWait } from '../output/progress.ts'

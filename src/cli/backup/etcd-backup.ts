@@ -1,5 +1,5 @@
 import { tmpdir } from 'node:os'
-import type { BackupStream } from '../../client/backup.ts'
+import type { BackupStream } from '../../client/admin/backup.ts'
 import { type BackupSummary, readBackup, writeBackup } from '../../backup/content.ts'
 import { BACKUP_WITH_PACKS } from '../../backup/format.ts'
 import { EtcdSnapshotWriter } from '../../backup/etcd-snapshot/writer.ts'

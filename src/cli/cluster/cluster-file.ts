@@ -2,7 +2,7 @@ import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node
 import { connect } from 'node:net'
 import { join } from 'node:path'
 import { isProcessAlive, pidFromStatus } from '../../tools/chaos/local/processes.ts'
-import type { ClusterStatus } from '../../client/status.ts'
+import type { ClusterStatus } from '../../client/admin/status.ts'
 import { parseAddress } from '../../config/address.ts'
 import { UsageError } from '../failure.ts'
 import { reasonOf } from '../../system-errors.ts'

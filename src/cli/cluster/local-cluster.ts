@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ClusterStatus } from '../../client/status.ts'
+import type { ClusterStatus } from '../../client/admin/status.ts'
 import type { NodeAction } from '../../server/node.ts'
 import { isProcessAlive, pidFromStatus } from '../../tools/chaos/local/processes.ts'
 import { listenForFaults } from '../../tools/chaos/relay/control.ts'

@@ -1,6 +1,6 @@
 import { createInterface } from 'node:readline'
 import { Writable } from 'node:stream'
-import { MAX_PASSWORD_BYTES } from '../../client/access-control.ts'
+import { MAX_PASSWORD_BYTES } from '../../client/access/access-control.ts'
 import { type CliContext, write } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { InterruptedError } from '../signals.ts'

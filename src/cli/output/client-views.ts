@@ -4,7 +4,7 @@ import type {
   HotKey,
   HotKeyClient,
   SlowRequest,
-} from '../../client/client-report.ts'
+} from '../../client/admin/client-report.ts'
 import { formatBytes, formatCount, formatDuration } from '../../format.ts'
 import { formatMetric, loadAmong } from '../../health/activity.ts'
 import { type ClientGroup, groupConnections, groupOf, withoutPort } from '../../health/client-groups.ts'

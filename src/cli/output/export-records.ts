@@ -1,4 +1,4 @@
-import type { LeaseInfo } from '../../client/lease-admin.ts'
+import type { LeaseInfo } from '../../client/leases/lease-admin.ts'
 import type { CliContext } from '../context.ts'
 import { jsonEntry, type PrintableEntry } from '../input/values.ts'
 import { KeyWarning } from './key-names.ts'

@@ -1,4 +1,4 @@
-import type { ClusterStatus, NodeStatus } from '../../client/status.ts'
+import type { ClusterStatus, NodeStatus } from '../../client/admin/status.ts'
 import { conditionOf, problemsOf } from '../../health/problems.ts'
 import type { Cell } from './terminal.ts'
 

@@ -1,7 +1,7 @@
-import type { RevisionTime } from '../../client/times.ts'
+import type { RevisionTime } from '../../client/keys/times.ts'
 import { TIME_UNITS } from '../../config/duration.ts'
 import { formatTime, roundPeriod } from '../../config/times.ts'
-import type { Change } from '../../client/results.ts'
+import type { Change } from '../../client/calls/results.ts'
 
 /**
  * Formats the time of a revision so that `--at` accepts it and includes that revision. An approximate time is therefore

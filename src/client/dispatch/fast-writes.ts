@@ -1,5 +1,5 @@
 import type { Clock } from '../../clock.ts'
-import type { Holding } from '../../wire/fast-writes.ts'
+import type { Holding } from '../../wire/exchange/fast-writes.ts'
 
 /**
  * The minimum fraction of latency that copies must save. Without them, a write takes two round trips instead of one.

@@ -1,10 +1,10 @@
 import type { Clock } from '../../clock.ts'
 import { RestoredError, UnavailableError, WrongClusterError } from '../../errors.ts'
-import { kinshipOf, mayBeSame } from '../../wire/kinship.ts'
-import { NO_BYTES } from '../../wire/protobuf.ts'
+import { kinshipOf, mayBeSame } from '../../wire/admin/kinship.ts'
+import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 import type { ClusterIds } from '../../wire/types.ts'
-import type { ServerHello } from '../../wire/frames.ts'
-import type { Connector } from '../runtime.ts'
+import type { ServerHello } from '../../wire/exchange/frames.ts'
+import type { Connector } from '../network/runtime.ts'
 import { type NodeStream, requestHello } from './node-stream.ts'
 
 /**

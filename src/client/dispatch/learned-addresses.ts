@@ -1,7 +1,7 @@
 import type { Clock } from '../../clock.ts'
 import type { MessageListener, MessageStream } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
-import type { Connector, Runtime } from '../runtime.ts'
+import type { Connector, Runtime } from '../network/runtime.ts'
 import type { FollowedCluster } from './followed-cluster.ts'
 import { type NodeStream, requestHello } from './node-stream.ts'
 

@@ -1,9 +1,9 @@
 import type { Clock } from '../../clock.ts'
-import type { Holdings } from '../../wire/fast-writes.ts'
-import type { ServerResponse } from '../../wire/frames.ts'
+import type { Holdings } from '../../wire/exchange/fast-writes.ts'
+import type { ServerResponse } from '../../wire/exchange/frames.ts'
 import type { Addresses } from './addresses.ts'
-import type { Connector } from '../runtime.ts'
-import { mayBeSame } from '../../wire/kinship.ts'
+import type { Connector } from '../network/runtime.ts'
+import { mayBeSame } from '../../wire/admin/kinship.ts'
 import type { FollowedCluster } from './followed-cluster.ts'
 import { NodeStream, type NodeStreamEvents } from './node-stream.ts'
 

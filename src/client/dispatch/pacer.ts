@@ -1,5 +1,5 @@
 import type { Clock, Timer } from '../../clock.ts'
-import type { ErrorDetail } from '../../wire/error-detail.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 
 const TICK_MS = 20
 

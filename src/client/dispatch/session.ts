@@ -1,8 +1,8 @@
 import type { Clock } from '../../clock.ts'
 import { UnavailableError } from '../../errors.ts'
-import type { ErrorDetail } from '../../wire/error-detail.ts'
-import type { ServerResponse } from '../../wire/frames.ts'
-import { currentMoment, maxElapsedMs, type Moment } from '../moment.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
+import type { ServerResponse } from '../../wire/exchange/frames.ts'
+import { currentMoment, maxElapsedMs, type Moment } from '../leases/moment.ts'
 import type { NodeStream } from './node-stream.ts'
 import type { Call, FrameSummary } from './calls.ts'
 

@@ -1,6 +1,6 @@
 import type { BalsaError } from '../../errors.ts'
-import { refusesToken } from '../credentials.ts'
-import type { TokenRenewal } from '../token-renewal.ts'
+import { refusesToken } from '../access/credentials.ts'
+import type { TokenRenewal } from '../access/token-renewal.ts'
 import type { Call, PendingCalls } from './calls.ts'
 
 export interface TokenRetryEvents {

@@ -6,15 +6,15 @@ import {
   type JobInfo,
   type JobReader,
   recordKey,
-} from '../../wire/job-record.ts'
-import { type CallOptions, checkOptions } from '../arguments.ts'
-import { firstInQueue } from '../queue.ts'
+} from '../../coordination/job-record.ts'
+import { type CallOptions, checkOptions } from '../calls/arguments.ts'
+import { firstInQueue } from '../locks/queue.ts'
 import { checkJobId, isRecord, type JobClient, readDetails } from './keys.ts'
-import { pacedByDefault } from '../pacing.ts'
+import { pacedByDefault } from '../calls/pacing.ts'
 
-export type { JobAttempt, JobFailure, JobInfo } from '../../wire/job-record.ts'
+export type { JobAttempt, JobFailure, JobInfo } from '../../coordination/job-record.ts'
 /** @internal */
-export { JOB_STATES, jobIdOf, latestJobs, ownerOfDetails } from '../../wire/job-record.ts'
+export { JOB_STATES, jobIdOf, latestJobs, ownerOfDetails } from '../../coordination/job-record.ts'
 
 const CALL_OPTIONS = new Set(['timeoutMs', 'signal'])
 

@@ -1,17 +1,23 @@
 import { inspect } from 'node:util'
 import { timeOfDay, type Timer } from '../../clock.ts'
 import { BalsaError, isRateLimited, ResourceExhaustedError } from '../../errors.ts'
-import { detailsIn, detailsKey, failureNotes, type JobDetails, nextDetails } from '../../wire/job-record.ts'
-import type { CallOptions } from '../arguments.ts'
-import type { Lock } from '../locks.ts'
-import { keyGoneError } from '../queue.ts'
+import {
+  detailsIn,
+  detailsKey,
+  failureNotes,
+  type JobDetails,
+  nextDetails,
+} from '../../coordination/job-record.ts'
+import type { CallOptions } from '../calls/arguments.ts'
+import type { Lock } from '../locks/locks.ts'
+import { keyGoneError } from '../locks/queue.ts'
 import type { Reporter } from '../monitoring/reporter.ts'
-import { abortedBy, isOutage, retryOutages } from '../retry.ts'
-import type { Runtime } from '../runtime.ts'
+import { abortedBy, isOutage, retryOutages } from '../calls/retry.ts'
+import type { Runtime } from '../network/runtime.ts'
 import { isDone, isRecord, type JobClient, readDetails, storedJob } from './keys.ts'
-import { type StoreDeps, transact } from '../join.ts'
+import { type StoreDeps, transact } from '../locks/join.ts'
 import type { KeyEntry } from '../../wire/types.ts'
-import type { Branch, Holder } from '../../wire/lock-transactions.ts'
+import type { Branch, Holder } from '../../coordination/lock-transactions.ts'
 import {
   detailsEntryIn,
   existingRecordIn,
@@ -23,8 +29,8 @@ import {
   spareMsOf,
   startTransaction,
   type StoredJob,
-} from '../../wire/job-transactions.ts'
-import { paced } from '../pacing.ts'
+} from '../../coordination/job-transactions.ts'
+import { paced } from '../calls/pacing.ts'
 
 /** The next caller waits while a failure is reported, for at most this many milliseconds. */
 const REPORT_TIMEOUT_MS = 2000

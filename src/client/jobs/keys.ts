@@ -6,14 +6,14 @@ import {
   ownerOfDetails,
   recordKey,
   tokenIn,
-} from '../../wire/job-record.ts'
-import type { CallOptions } from '../arguments.ts'
-import type { QueueClient } from '../queue.ts'
-import type { Entry } from '../results.ts'
-import type { TransactionBody, TransactionResult } from '../transaction.ts'
-import type { Namespace } from '../namespace.ts'
-import type { StoredJob } from '../../wire/job-transactions.ts'
-import { pacedByDefault } from '../pacing.ts'
+} from '../../coordination/job-record.ts'
+import type { CallOptions } from '../calls/arguments.ts'
+import type { QueueClient } from '../locks/queue.ts'
+import type { Entry } from '../calls/results.ts'
+import type { TransactionBody, TransactionResult } from '../keys/transaction.ts'
+import type { Namespace } from '../calls/namespace.ts'
+import type { StoredJob } from '../../coordination/job-transactions.ts'
+import { pacedByDefault } from '../calls/pacing.ts'
 
 /** The client methods that jobs use. */
 export interface JobClient extends QueueClient {

@@ -1,18 +1,24 @@
 import { BalsaError, InvalidArgumentError, JobNotRecordedError } from '../../errors.ts'
-import { checkCount, checkFunction, checkOptions, MAX_TIMEOUT_MS } from '../arguments.ts'
-import { anyOf } from '../abort-signals.ts'
-import { withDeadline } from '../deadline.ts'
-import { lostError, type RunningTasks, unfinishedError } from '../exclusive.ts'
-import { Lock } from '../locks.ts'
-import { checkQueueOptions, DEFAULT_TTL_MS, type LockOptions, type QueueDeps, reachFront } from '../queue.ts'
-import { isOutage, retryOutages } from '../retry.ts'
+import { checkCount, checkFunction, checkOptions, MAX_TIMEOUT_MS } from '../calls/arguments.ts'
+import { anyOf } from '../calls/abort-signals.ts'
+import { withDeadline } from '../calls/deadline.ts'
+import { lostError, type RunningTasks, unfinishedError } from '../locks/exclusive.ts'
+import { Lock } from '../locks/locks.ts'
+import {
+  checkQueueOptions,
+  DEFAULT_TTL_MS,
+  type LockOptions,
+  type QueueDeps,
+  reachFront,
+} from '../locks/queue.ts'
+import { isOutage, retryOutages } from '../calls/retry.ts'
 import { Attempt, type AttemptDeps } from './attempt.ts'
 import { checkJobId, isDone, type JobClient } from './keys.ts'
 import { NO_PROGRESS, openJob } from './opening.ts'
 import { TaskArgument } from './task-argument.ts'
-import type { Place } from '../join.ts'
-import { DEFAULT_REMEMBER_MS } from '../../wire/job-record.ts'
-import { JOB_LOCK_VALUE } from '../../wire/job-transactions.ts'
+import type { Place } from '../locks/join.ts'
+import { DEFAULT_REMEMBER_MS } from '../../coordination/job-record.ts'
+import { JOB_LOCK_VALUE } from '../../coordination/job-transactions.ts'
 
 export interface OnceOptions extends Omit<LockOptions, 'permits'> {
   /**

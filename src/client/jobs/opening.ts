@@ -1,17 +1,17 @@
 import { BalsaError } from '../../errors.ts'
-import { TOKEN_IS_REVISION } from '../../wire/job-record.ts'
+import { TOKEN_IS_REVISION } from '../../coordination/job-record.ts'
 import {
   claimStageIn,
   claimTransaction,
   detailsEntryIn,
   JOB_LOCK_VALUE,
-} from '../../wire/job-transactions.ts'
-import { PREVIEW_RESPONSE_BYTES } from '../../wire/lock-transactions.ts'
+} from '../../coordination/job-transactions.ts'
+import { PREVIEW_RESPONSE_BYTES } from '../../coordination/lock-transactions.ts'
 import type { KeyEntry } from '../../wire/types.ts'
-import { anyOf } from '../abort-signals.ts'
-import type { CallOptions } from '../arguments.ts'
-import { discard, grantAndTransact, newWaiter, type Place, placeOf } from '../join.ts'
-import type { QueueDeps } from '../queue.ts'
+import { anyOf } from '../calls/abort-signals.ts'
+import type { CallOptions } from '../calls/arguments.ts'
+import { discard, grantAndTransact, newWaiter, type Place, placeOf } from '../locks/join.ts'
+import type { QueueDeps } from '../locks/queue.ts'
 import { DETAILS_REFUSED, limitBehind, newDetails } from './attempt.ts'
 import { isDone, type JobClient, namesDetails, storedJob } from './keys.ts'
 

@@ -1,4 +1,4 @@
-import type { Lock } from '../locks.ts'
+import type { Lock } from '../locks/locks.ts'
 
 /**
  * Notices whether a task uses its lock. One that does not cannot learn of a loss, either from the signal or from a

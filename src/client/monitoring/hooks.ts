@@ -1,6 +1,6 @@
 import type { Clock } from '../../clock.ts'
 import { type BalsaError, type ErrorCode, InvalidArgumentError } from '../../errors.ts'
-import { type TraceContext, validTrace } from '../../wire/trace-context.ts'
+import { type TraceContext, validTrace } from '../../wire/exchange/trace-context.ts'
 import type { Reporter } from './reporter.ts'
 
 export type { TraceContext }

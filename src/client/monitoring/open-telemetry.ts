@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from '../../errors.ts'
-import type { TraceContext } from '../../wire/trace-context.ts'
+import type { TraceContext } from '../../wire/exchange/trace-context.ts'
 import type { CallHooks, EndedCall, StartedCall } from './hooks.ts'
 
 /**

@@ -1,5 +1,5 @@
 import type { ClientGroup } from '../../health/client-groups.ts'
-import type { HotKey, MissingNode, SlowRequest } from '../../wire/clients.ts'
+import type { HotKey, MissingNode, SlowRequest } from '../../wire/admin/clients.ts'
 import type { Bytes } from '../keys/types.ts'
 
 export interface ClientsApi {

@@ -1,9 +1,9 @@
 import type { Condition } from '../../health/conditions.ts'
 import { ACTIVITY_RETENTION_MS } from '../../health/activity.ts'
 import type { Problem } from '../../health/problems.ts'
-import type { NodeActivity } from '../../wire/cluster.ts'
-import type { ArchiveStatus } from '../../wire/archive.ts'
-import type { FollowStatus } from '../../wire/follow.ts'
+import type { NodeActivity } from '../../wire/admin/cluster.ts'
+import type { ArchiveStatus } from '../../wire/recovery/archive.ts'
+import type { FollowStatus } from '../../wire/recovery/follow.ts'
 
 /** The request sent by the Cluster page. */
 export interface ClusterRequest {

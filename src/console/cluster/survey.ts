@@ -9,7 +9,7 @@ import { ACTIVITY_RETENTION_MS } from '../../health/activity.ts'
 import { conditionOf, problemsOf } from '../../health/problems.ts'
 import { archiveOf, followStatusOf, lagOf, leaderOf } from '../../health/progress.ts'
 import { status as grpcStatus } from '../../rpc/status.ts'
-import type { PeerStatus, StatusRequest, StatusResponse } from '../../wire/cluster.ts'
+import type { PeerStatus, StatusRequest, StatusResponse } from '../../wire/admin/cluster.ts'
 import {
   type ClusterOverview,
   type NodeDetails,

@@ -1,4 +1,4 @@
-import type { JobInfo } from '../../wire/job-record.ts'
+import type { JobInfo } from '../../coordination/job-record.ts'
 import type { Bytes } from '../keys/types.ts'
 
 export interface JobsApi {

@@ -1,9 +1,9 @@
 import { InvalidArgumentError } from '../../errors.ts'
-import { MAX_LEASE_ID } from '../../wire/leases.ts'
-import { WireError } from '../../wire/protobuf.ts'
-import { keyString } from '../../wire/transaction.ts'
+import { MAX_LEASE_ID } from '../../wire/keys/leases.ts'
+import { WireError } from '../../wire/encoding/protobuf.ts'
+import { keyString } from '../../wire/keys/transaction.ts'
 import type { KeyEntry } from '../../wire/types.ts'
-import { type UsageReport, usageReport } from '../../wire/usage.ts'
+import { type UsageReport, usageReport } from '../../wire/admin/usage.ts'
 import { type KeyState, type KeyValue, MAX_TTL_MS, PAGE_ROWS, type Preview, type Sizes } from './types.ts'
 
 // Converts between the console's JSON fields and the store's types. An invalid field throws InvalidArgumentError.

@@ -1,6 +1,6 @@
 import { nextTurn } from '../../clock.ts'
 import { ANY_USER } from '../../kv/access/permissions.ts'
-import { keyAfter, type KeyRange } from '../../wire/range.ts'
+import { keyAfter, type KeyRange } from '../../wire/keys/range.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import type { ConsoleCaller, ConsoleDeps } from '../method.ts'
 import { type ConsoleStore, prefixRange } from './store.ts'

@@ -2,9 +2,15 @@ import type { Caller } from '../../rpc/message-stream.ts'
 import { methodOfRead, methodOfWrite } from '../../requests/kv-methods.ts'
 import type { Method } from '../../requests/request.ts'
 import type { Router } from '../../requests/router.ts'
-import { toError } from '../../wire/error-detail.ts'
-import { type KeyRange, prefixEnd, type RangeQuery, type ReadExtras, WHOLE_RANGE } from '../../wire/range.ts'
-import type { Consistency, ReadResponse, ReadRequest } from '../../wire/reads.ts'
+import { toError } from '../../wire/errors/error-detail.ts'
+import {
+  type KeyRange,
+  prefixEnd,
+  type RangeQuery,
+  type ReadExtras,
+  WHOLE_RANGE,
+} from '../../wire/keys/range.ts'
+import type { Consistency, ReadResponse, ReadRequest } from '../../wire/keys/reads.ts'
 import type { CommandResult, KeyEntry, Operation } from '../../wire/types.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 

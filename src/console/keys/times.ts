@@ -1,5 +1,5 @@
 import type { StateMachine } from '../../kv/types.ts'
-import { isApproximate, spanOf } from '../../wire/times.ts'
+import { isApproximate, spanOf } from '../../wire/keys/times.ts'
 import type { ChangePeriod, MissingPeriod, Time, Times } from './types.ts'
 
 /** The revision of a store before its first write. */

@@ -1,5 +1,5 @@
-import type { LeaseOwner } from '../../wire/leases.ts'
-import type { Contender, LeaseListResponse, LeaseSummary } from '../../wire/locks.ts'
+import type { LeaseOwner } from '../../wire/keys/leases.ts'
+import type { Contender, LeaseListResponse, LeaseSummary } from '../../wire/admin/locks.ts'
 import type { Bytes } from '../keys/types.ts'
 
 export interface LocksApi {

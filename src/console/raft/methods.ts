@@ -1,6 +1,6 @@
 import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
-import { toError } from '../../wire/error-detail.ts'
+import { toError } from '../../wire/errors/error-detail.ts'
 import { addressesFor } from '../addresses.ts'
 import type { ConsoleCaller, ConsoleDeps, Methods } from '../method.ts'
 import { revokeToken } from '../session.ts'

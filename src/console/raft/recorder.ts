@@ -3,7 +3,7 @@ import type { Message } from '../../raft/messages.ts'
 import type { NodeView, RaftNode } from '../../raft/node.ts'
 import { EntryKind, type LogEntry, type LogIndex } from '../../raft/types.ts'
 import type { ReplicaEvents } from '../../replica/events.ts'
-import { decodeCommand } from '../../wire/command.ts'
+import { decodeCommand } from '../../wire/log/command.ts'
 import type { Operation } from '../../wire/types.ts'
 import { type ElectionEvent, type ServerState, SHOWN_ENTRIES, STAGES, type StageTimes } from './types.ts'
 

@@ -6,14 +6,14 @@ import {
   type Permission,
   type AccessChange,
   isPasswordHash,
-} from '../../wire/access-control.ts'
-import { isLimitAction, type Limits, type Quota } from '../../wire/limits.ts'
+} from '../../wire/access/access-control.ts'
+import { isLimitAction, type Limits, type Quota } from '../../wire/access/limits.ts'
 import { limitsAfter, withCopiedQuotas } from '../limit-changes.ts'
-import { type ErrorDetail, invalid, refusalFor } from '../../wire/error-detail.ts'
+import { type ErrorDetail, invalid, refusalFor } from '../../wire/errors/error-detail.ts'
 import type { ErrorReason } from '../../errors.ts'
 import { AccessControl, type Named, positionOf, ROOT } from './access-control.ts'
 import { ISSUER_ACTIONS, issuerOfName, issuersAfter } from './issuers.ts'
-import { tokenTable } from '../../wire/token-table.ts'
+import { tokenTable } from '../../wire/access/token-table.ts'
 
 /** The maximum total size of all users and roles, in bytes. Every checkpoint writes them. */
 export const MAX_ACCESS_CONTROL_BYTES = 256 * 1024

@@ -1,4 +1,4 @@
-import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
+import { type ErrorDetail, refusal } from '../../wire/errors/error-detail.ts'
 
 /** The caller of a request: a user name or an external identity, rejected credentials, or undefined if anonymous. */
 export type CallerIdentity = string | FailedLogin | undefined

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
-import type { AccessChange, AccessTable } from '../../wire/access-control.ts'
-import { type ErrorDetail, invalid } from '../../wire/error-detail.ts'
-import { type Binding, binding, isSecureUrl, type Issuer } from '../../wire/issuers.ts'
+import type { AccessChange, AccessTable } from '../../wire/access/access-control.ts'
+import { type ErrorDetail, invalid } from '../../wire/errors/error-detail.ts'
+import { type Binding, binding, isSecureUrl, type Issuer } from '../../wire/access/issuers.ts'
 import { Level } from '../../wire/feature-level.ts'
 
 export const ISSUER_ACTIONS: ReadonlySet<string> = new Set(['setIssuer', 'deleteIssuer', 'bind', 'unbind'])

@@ -1,6 +1,6 @@
-import type { KeyRange } from '../../wire/range.ts'
-import type { Permission } from '../../wire/access-control.ts'
-import { keyString } from '../../wire/transaction.ts'
+import type { KeyRange } from '../../wire/keys/range.ts'
+import type { Permission } from '../../wire/access/access-control.ts'
+import { keyString } from '../../wire/keys/transaction.ts'
 import { partitionPoint } from '../../binary-search.ts'
 
 /**

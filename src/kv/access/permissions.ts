@@ -1,4 +1,4 @@
-import { type KeyRange, keyAfter } from '../../wire/range.ts'
+import { type KeyRange, keyAfter } from '../../wire/keys/range.ts'
 import type { Operation } from '../../wire/types.ts'
 import type { CallerIdentity } from './identity.ts'
 import type { KeyVisitor } from '../../wire/commands/definition.ts'

@@ -1,7 +1,7 @@
-import type { AccessChange } from '../../wire/access-control.ts'
-import { type ErrorDetail, invalid } from '../../wire/error-detail.ts'
-import type { Revocation, TokenKey, TokenTable } from '../../wire/token-table.ts'
-import { KEY_BYTES, MAX_TOKEN_TTL_MS } from '../../wire/token.ts'
+import type { AccessChange } from '../../wire/access/access-control.ts'
+import { type ErrorDetail, invalid } from '../../wire/errors/error-detail.ts'
+import type { Revocation, TokenKey, TokenTable } from '../../wire/access/token-table.ts'
+import { KEY_BYTES, MAX_TOKEN_TTL_MS } from '../../wire/access/token.ts'
 import { AccessControl } from './access-control.ts'
 
 export const TOKEN_ACTIONS: ReadonlySet<string> = new Set([

@@ -2,8 +2,8 @@
 // that see most writes are reused. Puts bypass them, because V8 cannot inline calls through a table.
 import { type KeyVisitor, WriteVisitor } from '../../wire/commands/definition.ts'
 import { type Operation, definitionOf } from '../../wire/commands/table.ts'
-import type { ErrorDetail } from '../../wire/error-detail.ts'
-import type { KeyRange } from '../../wire/range.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
+import type { KeyRange } from '../../wire/keys/range.ts'
 import { type RequestLimits, emptyKey, putProblem, rangeProblem } from './request-limits.ts'
 import { putRules } from './put.ts'
 import { rulesOf } from './table.ts'

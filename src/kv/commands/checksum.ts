@@ -1,6 +1,6 @@
 // The parts of `operationChecksum`. Their results are replicated state, and must not change.
 import { crc32 } from 'node:zlib'
-import type { Put, Step } from '../../wire/operations.ts'
+import type { Put, Step } from '../../wire/keys/operations.ts'
 
 /** Up to this length, a loop avoids the fixed cost of a call into zlib. */
 const SHORT_BYTES = 32

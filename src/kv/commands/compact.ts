@@ -1,5 +1,5 @@
 import type { CompactOperation } from '../../wire/commands/compact.ts'
-import { invalid } from '../../wire/error-detail.ts'
+import { invalid } from '../../wire/errors/error-detail.ts'
 import { addNumber } from './checksum.ts'
 import type { CommandRules } from './rules.ts'
 

@@ -1,6 +1,6 @@
 import type { GrantLeaseOperation } from '../../wire/commands/grant-lease.ts'
-import { invalid } from '../../wire/error-detail.ts'
-import { MAX_HOST_LENGTH } from '../../wire/leases.ts'
+import { invalid } from '../../wire/errors/error-detail.ts'
+import { MAX_HOST_LENGTH } from '../../wire/keys/leases.ts'
 import { addLease, addNumber } from './checksum.ts'
 import type { CommandRules } from './rules.ts'
 

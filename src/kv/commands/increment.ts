@@ -1,5 +1,5 @@
-import type { IncrementOperation } from '../../wire/operations.ts'
-import { StepResults, sumResults } from '../../wire/transaction.ts'
+import type { IncrementOperation } from '../../wire/keys/operations.ts'
+import { StepResults, sumResults } from '../../wire/keys/transaction.ts'
 import { boundsProblem, resolveIncrement } from '../counters.ts'
 import { addIncrement } from './checksum.ts'
 import { putProblem } from './request-limits.ts'

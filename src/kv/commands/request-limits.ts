@@ -1,5 +1,5 @@
-import { type ErrorDetail, invalid, refusalFor } from '../../wire/error-detail.ts'
-import { type KeyRange, type RangeQuery, isSingleKey } from '../../wire/range.ts'
+import { type ErrorDetail, invalid, refusalFor } from '../../wire/errors/error-detail.ts'
+import { type KeyRange, type RangeQuery, isSingleKey } from '../../wire/keys/range.ts'
 
 /** Request size limits, in bytes. */
 export interface RequestLimits {

@@ -1,5 +1,5 @@
 import type { RevokeLeaseOperation } from '../../wire/commands/revoke-lease.ts'
-import { invalid } from '../../wire/error-detail.ts'
+import { invalid } from '../../wire/errors/error-detail.ts'
 import { addLease } from './checksum.ts'
 import type { CommandRules } from './rules.ts'
 

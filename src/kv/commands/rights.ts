@@ -1,7 +1,7 @@
-import type { AccessChange } from '../../wire/access-control.ts'
+import type { AccessChange } from '../../wire/access/access-control.ts'
 import type { AccessControlOperation } from '../../wire/commands/rights.ts'
-import { invalid } from '../../wire/error-detail.ts'
-import { bindingProblem } from '../../wire/issuers.ts'
+import { invalid } from '../../wire/errors/error-detail.ts'
+import { bindingProblem } from '../../wire/access/issuers.ts'
 import { addBytes, addFlag, addText } from './checksum.ts'
 import type { CommandRules } from './rules.ts'
 

@@ -1,4 +1,4 @@
-import type { ErrorDetail } from '../../wire/error-detail.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import type { LongWork } from '../long-work.ts'
 import type { WriteWeight } from '../write-weight.ts'
 import type { Outcome, WriteContext, Writes } from '../writes.ts'

@@ -1,16 +1,16 @@
 import { MIB } from '../../units.ts'
 import type { TransactionOperation } from '../../wire/commands/transaction.ts'
-import { type ErrorDetail, invalid } from '../../wire/error-detail.ts'
+import { type ErrorDetail, invalid } from '../../wire/errors/error-detail.ts'
 import {
   type Condition,
   MAX_NESTING_DEPTH,
   NESTED_TOO_DEEPLY,
   type Step,
   type Transaction,
-} from '../../wire/operations.ts'
-import { type KeyRange, isSingleKey } from '../../wire/range.ts'
-import { MAX_REQUEST_ITEMS, tooManyItems } from '../../wire/reads.ts'
-import { transactionProblem } from '../../wire/transaction.ts'
+} from '../../wire/keys/operations.ts'
+import { type KeyRange, isSingleKey } from '../../wire/keys/range.ts'
+import { MAX_REQUEST_ITEMS, tooManyItems } from '../../wire/keys/reads.ts'
+import { transactionProblem } from '../../wire/keys/transaction.ts'
 import { boundsProblem, integerIn } from '../counters.ts'
 import { type WriteWeight, entryBytes } from '../write-weight.ts'
 import type { Writes } from '../writes.ts'

@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib'
-import { isSame } from '../../wire/kinship.ts'
-import { Reader, Writer } from '../../wire/protobuf.ts'
+import { isSame } from '../../wire/admin/kinship.ts'
+import { Reader, Writer } from '../../wire/encoding/protobuf.ts'
 import type { ClusterRef } from '../../wire/types.ts'
 
 /** The maximum number of ancestors that a cluster reports to others. A cluster might be restored every night. */

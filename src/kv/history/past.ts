@@ -1,5 +1,5 @@
-import { type ErrorDetail, invalid, refusal, refusalFor } from '../../wire/error-detail.ts'
-import { responseTooLarge, futureRevision, ResponseSize } from '../../wire/reads.ts'
+import { type ErrorDetail, invalid, refusal, refusalFor } from '../../wire/errors/error-detail.ts'
+import { responseTooLarge, futureRevision, ResponseSize } from '../../wire/keys/reads.ts'
 import type { HistorySearch } from '../index/undo-log.ts'
 import type { KeySpace } from '../key-space.ts'
 import { entryOf } from '../rows/change.ts'

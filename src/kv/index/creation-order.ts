@@ -1,4 +1,4 @@
-import { type KeyRange, prefixEnd } from '../../wire/range.ts'
+import { type KeyRange, prefixEnd } from '../../wire/keys/range.ts'
 import { SortedIds } from '../sorted-ids.ts'
 import type { KeyIndex } from './key-index.ts'
 

@@ -1,4 +1,4 @@
-import type { KeyRange } from '../../wire/range.ts'
+import type { KeyRange } from '../../wire/keys/range.ts'
 import { BitSet } from './bit-set.ts'
 import type { KeyCells } from './key-cells.ts'
 import { CELLS_PER_TURN, inSlices, sortByKey } from './key-sort.ts'

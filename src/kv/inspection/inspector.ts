@@ -1,5 +1,10 @@
-import type { LeaseListRequest, LeaseListResponse, LocksRequest, LocksResponse } from '../../wire/locks.ts'
-import type { UsageReport, UsageRequest } from '../../wire/usage.ts'
+import type {
+  LeaseListRequest,
+  LeaseListResponse,
+  LocksRequest,
+  LocksResponse,
+} from '../../wire/admin/locks.ts'
+import type { UsageReport, UsageRequest } from '../../wire/admin/usage.ts'
 import type { KeyRangeSet } from '../access/key-ranges.ts'
 import type { KeySpace, StoreContents } from '../key-space.ts'
 import type { LongWork } from '../long-work.ts'

@@ -6,8 +6,8 @@ import type {
   LocksRequest,
   LocksResponse,
   LockStatus,
-} from '../../wire/locks.ts'
-import { isTokenLease } from '../../wire/token.ts'
+} from '../../wire/admin/locks.ts'
+import { isTokenLease } from '../../wire/access/token.ts'
 import type { KeyRangeSet } from '../access/key-ranges.ts'
 import type { KeySpace } from '../key-space.ts'
 import type { Lease, Leases } from '../leases.ts'

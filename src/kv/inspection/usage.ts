@@ -1,4 +1,4 @@
-import { type KeyRange, keyAfter, prefixEnd } from '../../wire/range.ts'
+import { type KeyRange, keyAfter, prefixEnd } from '../../wire/keys/range.ts'
 import {
   type ChildUsage,
   DEFAULT_SEPARATORS,
@@ -9,7 +9,7 @@ import {
   type UsageCursor,
   type UsageReport,
   type UsageRequest,
-} from '../../wire/usage.ts'
+} from '../../wire/admin/usage.ts'
 import type { KeyRangeSet } from '../access/key-ranges.ts'
 import type { StoreContents } from '../key-space.ts'
 import type { LongWork } from '../long-work.ts'

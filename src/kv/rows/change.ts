@@ -1,6 +1,13 @@
 import { crc32 } from 'node:zlib'
-import { bytesFieldSize, NO_BYTES, Reader, varintSize, WireError, type Writer } from '../../wire/protobuf.ts'
-import type { RecordedLease } from '../../wire/revision-record.ts'
+import {
+  bytesFieldSize,
+  NO_BYTES,
+  Reader,
+  varintSize,
+  WireError,
+  type Writer,
+} from '../../wire/encoding/protobuf.ts'
+import type { RecordedLease } from '../../wire/recovery/revision-record.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import type { KeySlice } from '../index/key-cells.ts'
 import { SEAL_SIZE } from '../layout.ts'

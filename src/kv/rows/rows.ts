@@ -1,5 +1,5 @@
 import { DamagedDataError } from '../../errors.ts'
-import { WireError } from '../../wire/protobuf.ts'
+import { WireError } from '../../wire/encoding/protobuf.ts'
 import { checkSeal, damaged, numberedKey, Prefix } from '../layout.ts'
 import type { StateReader } from '../types.ts'
 import { RowReader } from './change.ts'

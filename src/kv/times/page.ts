@@ -1,6 +1,6 @@
-import { message, packed, uint, uintItem } from '../../wire/codec.ts'
-import { WireError } from '../../wire/protobuf.ts'
-import type { TimeSpan } from '../../wire/times.ts'
+import { message, packed, uint, uintItem } from '../../wire/encoding/codec.ts'
+import { WireError } from '../../wire/encoding/protobuf.ts'
+import type { TimeSpan } from '../../wire/keys/times.ts'
 import { checkSeal, keyNumber, numberedKey, Prefix, readRecord, sealedRecord } from '../layout.ts'
 
 /**

@@ -6,7 +6,7 @@ import {
   type TimeSpan,
   type TimesQuery,
   type TimesResult,
-} from '../../wire/times.ts'
+} from '../../wire/keys/times.ts'
 import type { Lineage } from '../history/lineage.ts'
 import type { TimePage } from './page.ts'
 

@@ -1,4 +1,4 @@
-import { STAMP_VALID_MS, type TimeSpan } from '../../wire/times.ts'
+import { STAMP_VALID_MS, type TimeSpan } from '../../wire/keys/times.ts'
 import type { LastStamp } from '../layout.ts'
 import type { TimeTable } from './table.ts'
 

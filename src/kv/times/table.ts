@@ -1,4 +1,4 @@
-import { type TimeSpan, isApproximate } from '../../wire/times.ts'
+import { type TimeSpan, isApproximate } from '../../wire/keys/times.ts'
 import { Prefix, prefixBytes } from '../layout.ts'
 import { ElementKind, SetHash } from '../set-hash.ts'
 import type { StateChange, StateReader } from '../types.ts'

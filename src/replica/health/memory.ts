@@ -5,7 +5,7 @@ import { ConfigurationError } from '../../errors.ts'
 import type { Operation, StateMachine, IndexUsage } from '../../kv/types.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { MIB } from '../../units.ts'
-import type { ErrorDetail } from '../../wire/error-detail.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { lowMemory } from '../refusals.ts'
 import { growsIndex } from '../../kv/commands/admission.ts'
 

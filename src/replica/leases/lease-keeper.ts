@@ -6,12 +6,17 @@ import { belongsToSource, readOnlyRefusal } from '../../kv/standby.ts'
 import type { HeldLease } from '../../kv/types.ts'
 import type { RoleStatus } from '../../raft/boundary.ts'
 import { EntryKind, type Term } from '../../raft/types.ts'
-import { invalid, type ErrorDetail } from '../../wire/error-detail.ts'
-import { encodeExpiry } from '../../wire/expiry.ts'
-import type { LeaseQuery, LeaseStatus } from '../../wire/leases.ts'
-import type { KeyRange } from '../../wire/range.ts'
-import { responseTooLarge, MAX_REQUEST_ITEMS, type ReadResponse, readResultSize } from '../../wire/reads.ts'
-import { isTokenLease } from '../../wire/token.ts'
+import { invalid, type ErrorDetail } from '../../wire/errors/error-detail.ts'
+import { encodeExpiry } from '../../wire/log/expiry.ts'
+import type { LeaseQuery, LeaseStatus } from '../../wire/keys/leases.ts'
+import type { KeyRange } from '../../wire/keys/range.ts'
+import {
+  responseTooLarge,
+  MAX_REQUEST_ITEMS,
+  type ReadResponse,
+  readResultSize,
+} from '../../wire/keys/reads.ts'
+import { isTokenLease } from '../../wire/access/token.ts'
 import { ExpiryQueue } from './expiry-queue.ts'
 import { ownEntry, type PendingRead, type PendingWrite } from '../pending.ts'
 import { tooBusy } from '../refusals.ts'

@@ -2,7 +2,7 @@ import type { Logger } from 'pino'
 import type { Clock } from '../../clock.ts'
 import type { NodeConfig } from '../../config/config.ts'
 import type { NodeId } from '../../raft/types.ts'
-import { memberChange } from '../../wire/members.ts'
+import { memberChange } from '../../wire/admin/members.ts'
 import type { MemberChanges } from './member-changes.ts'
 import { type LeaderSource, whileLeader } from '../while-leader.ts'
 

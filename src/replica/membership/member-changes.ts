@@ -11,14 +11,14 @@ import {
 import type { NodeView } from '../../raft/node.ts'
 import type { LogIndex, NodeId } from '../../raft/types.ts'
 import type { PeerIdentity } from '../../transport/transport.ts'
-import { configurationCodec } from '../../wire/configuration.ts'
-import { type ErrorDetail, invalid, refusal, refusalFor } from '../../wire/error-detail.ts'
+import { configurationCodec } from '../../wire/log/configuration.ts'
+import { type ErrorDetail, invalid, refusal, refusalFor } from '../../wire/errors/error-detail.ts'
 import {
   MEMBER_ACTIONS,
   type MemberChangeRequest,
   type MembersRequest,
   type MemberStatus,
-} from '../../wire/members.ts'
+} from '../../wire/admin/members.ts'
 import type { Driver } from '../driver.ts'
 import {
   describeImpaired,

@@ -1,7 +1,7 @@
 import type { NodeId } from '../../raft/types.ts'
 import type { AddressStore } from '../../storage/address-file.ts'
 import type { Peer } from '../../transport/transport.ts'
-import type { MemberChangeRequest } from '../../wire/members.ts'
+import type { MemberChangeRequest } from '../../wire/admin/members.ts'
 import type { Members } from '../membership/members.ts'
 
 export interface PeerAddressesDeps {

@@ -6,7 +6,7 @@ import type { NodeId } from '../../raft/types.ts'
 import type { DataDirectory } from '../../storage/data-directory.ts'
 import type { StartStore } from '../../storage/starts-file.ts'
 import type { Peer, Refusal } from '../../transport/transport.ts'
-import type { Start, Verdict } from '../../wire/hello.ts'
+import type { Start, Verdict } from '../../wire/peers/hello.ts'
 
 /** A node that has had no leader for this many election timeouts no longer represents the cluster. */
 const ISOLATED_AFTER_TIMEOUTS = 10

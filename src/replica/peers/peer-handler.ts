@@ -9,7 +9,7 @@ import type {
   Refusal,
   TransportHandler,
 } from '../../transport/transport.ts'
-import type { Verdict } from '../../wire/hello.ts'
+import type { Verdict } from '../../wire/peers/hello.ts'
 import type { Driver } from '../driver.ts'
 import type { PeerAddresses } from './addresses.ts'
 import type { Peers } from './peers.ts'

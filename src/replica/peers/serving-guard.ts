@@ -2,7 +2,7 @@ import { reasonOf } from '../../health/conditions.ts'
 import type { Finding } from '../../health/findings.ts'
 import type { Configuration } from '../../raft/configuration.ts'
 import type { LogIndex, NodeId } from '../../raft/types.ts'
-import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
+import { type ErrorDetail, refusal } from '../../wire/errors/error-detail.ts'
 import type { CurrentState } from '../state/current-state.ts'
 
 interface ServingGuardDeps {

@@ -1,6 +1,6 @@
 import { permissionsForRead } from '../../kv/access/permissions.ts'
-import { invalid } from '../../wire/error-detail.ts'
-import { responseTooLarge, ResponseSize } from '../../wire/reads.ts'
+import { invalid } from '../../wire/errors/error-detail.ts'
+import { responseTooLarge, ResponseSize } from '../../wire/keys/reads.ts'
 import type { PendingRead, LocalRead } from '../pending.ts'
 import type { LeaseKeeper } from '../leases/lease-keeper.ts'
 import type { LongReads } from './long-reads.ts'

@@ -1,7 +1,7 @@
 import { Priority, type Scheduler } from '../../scheduler.ts'
 import { FairQueue } from '../../fair-queue.ts'
 import type { PastRead, RangeRead } from '../../kv/types.ts'
-import { type ErrorDetail, INTERNAL_ERROR } from '../../wire/error-detail.ts'
+import { type ErrorDetail, INTERNAL_ERROR } from '../../wire/errors/error-detail.ts'
 import { type PendingRead, ignoresPartialEntry } from '../pending.ts'
 import { tooBusy } from '../refusals.ts'
 import type { CurrentState } from '../state/current-state.ts'

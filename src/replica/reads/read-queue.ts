@@ -1,5 +1,5 @@
 import { FairQueue } from '../../fair-queue.ts'
-import type { ErrorDetail } from '../../wire/error-detail.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { type PendingRead, ignoresPartialEntry } from '../pending.ts'
 import { LongReads, type LongReadsDeps, readFailureOf } from './long-reads.ts'
 import { stateReplaced } from '../refusals.ts'

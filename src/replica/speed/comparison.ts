@@ -1,7 +1,7 @@
 import type { Finding } from '../../health/findings.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { majorityOf } from '../../raft/voting/quorum.ts'
-import type { Estimate, SpeedReport } from '../../wire/ping.ts'
+import type { Estimate, SpeedReport } from '../../wire/peers/ping.ts'
 
 /** A voter is clearly faster if it would commit this many times as fast, and this many milliseconds sooner. */
 const FACTOR = 2

@@ -1,4 +1,4 @@
-import type { Estimate } from '../../wire/ping.ts'
+import type { Estimate } from '../../wire/peers/ping.ts'
 
 /** A link is judged by the round trips of this many milliseconds. */
 export const WINDOW_MS = 8000

@@ -1,7 +1,7 @@
 import type { Clock, Timer } from '../../clock.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { IncomingListener, MessageStream } from '../../transport/transport.ts'
-import { type Ping, ping, type SpeedReport } from '../../wire/ping.ts'
+import { type Ping, ping, type SpeedReport } from '../../wire/peers/ping.ts'
 import { RoundTrips } from './estimates.ts'
 
 /** The node at this end of the streams. */

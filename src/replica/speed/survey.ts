@@ -1,5 +1,5 @@
 import type { NodeId } from '../../raft/types.ts'
-import type { Estimate } from '../../wire/ping.ts'
+import type { Estimate } from '../../wire/peers/ping.ts'
 import type { Comparison } from './comparison.ts'
 import { WINDOW_MS } from './estimates.ts'
 

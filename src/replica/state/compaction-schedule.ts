@@ -1,7 +1,7 @@
 import type { Clock } from '../../clock.ts'
 import type { RetentionPolicy } from '../../kv/history/retention.ts'
-import type { ErrorDetail } from '../../wire/error-detail.ts'
-import { MAX_DEBT_MS } from '../../wire/limits.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
+import { MAX_DEBT_MS } from '../../wire/access/limits.ts'
 import type { HistoryLimit } from './history-limit.ts'
 import type { CurrentState } from './current-state.ts'
 

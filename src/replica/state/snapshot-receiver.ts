@@ -10,7 +10,7 @@ import {
   type SnapshotSink,
   TransferError,
 } from '../../transport/transport.ts'
-import type { SnapshotOffer } from '../../wire/snapshot-frame.ts'
+import type { SnapshotOffer } from '../../wire/peers/snapshot-frame.ts'
 import type { Driver } from '../driver.ts'
 
 /** How long an incomplete snapshot is kept without receiving more data, in milliseconds. */

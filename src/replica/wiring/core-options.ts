@@ -5,8 +5,8 @@ import { bufferBytes } from '../../config/memory-buffers.ts'
 import { HEARTBEAT_TICKS } from '../driver.ts'
 import type { Configuration } from '../../raft/configuration.ts'
 import type { HeldWrites } from '../../raft/voting/votes.ts'
-import { configurationCodec } from '../../wire/configuration.ts'
-import { sealEntries } from '../../wire/entry.ts'
+import { configurationCodec } from '../../wire/log/configuration.ts'
+import { sealEntries } from '../../wire/log/entry.ts'
 import { MIB } from '../../units.ts'
 
 /** The maximum size of the entries in one AppendEntries, in bytes. */

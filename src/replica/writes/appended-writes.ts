@@ -1,7 +1,7 @@
 import type { ApplyResult } from '../../kv/types.ts'
 import { assert } from '../../raft/assert.ts'
 import { EntryKind, type LogEntry, type LogIndex } from '../../raft/types.ts'
-import type { ErrorDetail } from '../../wire/error-detail.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import type { PendingWrite } from '../pending.ts'
 
 /**

@@ -1,5 +1,5 @@
 import type { RoleStatus } from '../../raft/boundary.ts'
-import type { WriteTag } from '../../wire/write-tag.ts'
+import type { WriteTag } from '../../wire/log/write-tag.ts'
 
 /**
  * Decides whether a forwarded write may still enter the log. Its origin resends it once it is sure that it cannot: when

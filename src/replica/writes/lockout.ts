@@ -2,8 +2,8 @@ import { AccessControl, ROOT } from '../../kv/access/access-control.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 import { applyAccessChange } from '../../kv/access/changes.ts'
 import type { StateMachine } from '../../kv/types.ts'
-import type { AccessChange, User } from '../../wire/access-control.ts'
-import { type ErrorDetail, invalid, refusal } from '../../wire/error-detail.ts'
+import type { AccessChange, User } from '../../wire/access/access-control.ts'
+import { type ErrorDetail, invalid, refusal } from '../../wire/errors/error-detail.ts'
 import type { CallerIdentity } from '../../kv/access/identity.ts'
 
 // Without client certificates, an administrator can log in only with a password: a token is tied to the password's

@@ -5,7 +5,7 @@ import type { Term } from '../../raft/types.ts'
 import type { LogStore } from '../../storage/log/log-store.ts'
 import { TransferError } from '../../transport/transport.ts'
 import type { FastWrites } from './fast-writes.ts'
-import type { HeldChanges } from '../../wire/fast-writes.ts'
+import type { HeldChanges } from '../../wire/exchange/fast-writes.ts'
 
 /** Reports the outcome of log writes. */
 export interface LogWriterEvents {

@@ -1,8 +1,8 @@
 import { type Clock, timeOfDay } from '../../clock.ts'
 import { EntryKind } from '../../raft/types.ts'
-import { decodeTimeStamp, encodeTimeStamp } from '../../wire/command.ts'
-import { decodeExpiry } from '../../wire/expiry.ts'
-import { STAMP_VALID_MS } from '../../wire/times.ts'
+import { decodeTimeStamp, encodeTimeStamp } from '../../wire/log/command.ts'
+import { decodeExpiry } from '../../wire/log/expiry.ts'
+import { STAMP_VALID_MS } from '../../wire/keys/times.ts'
 import { ownEntry, type PendingWrite } from '../pending.ts'
 
 /**

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { NAME } from '../../kv/access/changes.ts'
-import type { Claims } from '../../wire/issuers.ts'
+import type { Claims } from '../../wire/access/issuers.ts'
 import { ALGORITHMS } from './verify.ts'
 
 /** The allowance for an issuer's clock that is ahead. Expiry has no such allowance. */

@@ -8,7 +8,7 @@ import {
   refusedToken,
 } from '../../kv/access/identity.ts'
 import { bindingId } from '../../kv/access/issuers.ts'
-import { type Claims, claimsIn, headerIn, type Issuer, MAX_TOKEN_LENGTH } from '../../wire/issuers.ts'
+import { type Claims, claimsIn, headerIn, type Issuer, MAX_TOKEN_LENGTH } from '../../wire/access/issuers.ts'
 import { boundedSubject, claimsProblem, formatProblem, quoteClaim } from './claims.ts'
 import type { IssuerKeys } from './issuer-keys.ts'
 import { KeyRing, type KeyRingDeps } from './key-ring.ts'

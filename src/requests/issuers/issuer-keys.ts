@@ -3,7 +3,7 @@ import type { JWK } from 'jose'
 import type { Logger } from 'pino'
 import { type Clock, sleep, timeOfDay, waitAtMost } from '../../clock.ts'
 import type { Finding } from '../../health/findings.ts'
-import type { FetchedKeys, Issuer, SavedKeys } from '../../wire/issuers.ts'
+import type { FetchedKeys, Issuer, SavedKeys } from '../../wire/access/issuers.ts'
 import { printable } from './claims.ts'
 import { includesKey, signingKeysIn } from './key-set.ts'
 

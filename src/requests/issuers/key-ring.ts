@@ -1,5 +1,5 @@
 import type { Finding } from '../../health/findings.ts'
-import type { Issuer, SavedKeys } from '../../wire/issuers.ts'
+import type { Issuer, SavedKeys } from '../../wire/access/issuers.ts'
 import { IssuerKeys, type IssuerKeysDeps, keySourceId } from './issuer-keys.ts'
 
 interface KeyFile {

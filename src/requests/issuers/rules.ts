@@ -1,4 +1,4 @@
-import type { Binding, BindingReport, ClaimRule, Claims } from '../../wire/issuers.ts'
+import type { Binding, BindingReport, ClaimRule, Claims } from '../../wire/access/issuers.ts'
 import { quoteClaim } from './claims.ts'
 
 /** Lists in one string (RFC 8693, section 4.2). Any other claim may have spaces in its value. */

@@ -1,6 +1,6 @@
 import type { JWTVerifyGetKey, JWK } from 'jose'
 import { loadPackage } from '../../workarounds/load-package.ts'
-import { headerIn } from '../../wire/issuers.ts'
+import { headerIn } from '../../wire/access/issuers.ts'
 
 /** Only asymmetric ones: with any other, knowing a public key would be enough to sign. */
 export const ALGORITHMS: readonly string[] = Object.freeze([

@@ -1,4 +1,4 @@
-import { MAX_DEBT_MS, type RateLimit } from '../../wire/limits.ts'
+import { MAX_DEBT_MS, type RateLimit } from '../../wire/access/limits.ts'
 
 /** A bucket holds one second's worth of tokens, which is the largest burst. */
 const BURST_MS = 1000

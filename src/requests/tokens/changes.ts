@@ -5,9 +5,9 @@ import { ADMIN_ONLY, ANY_USER } from '../../kv/access/permissions.ts'
 import { TOKEN_ACTIONS } from '../../kv/access/tokens.ts'
 import { notLeader } from '../../replica/refusals.ts'
 import type { Replica } from '../../replica/replica.ts'
-import { type AccessChange, NO_CHANGE } from '../../wire/access-control.ts'
-import { type ErrorDetail, invalid, refusal } from '../../wire/error-detail.ts'
-import { NO_BYTES } from '../../wire/protobuf.ts'
+import { type AccessChange, NO_CHANGE } from '../../wire/access/access-control.ts'
+import { type ErrorDetail, invalid, refusal } from '../../wire/errors/error-detail.ts'
+import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 import {
   idOf,
   isOldKind,
@@ -17,7 +17,7 @@ import {
   MAX_TOKEN_IDS,
   MAX_TOKEN_TTL_MS,
   parseToken,
-} from '../../wire/token.ts'
+} from '../../wire/access/token.ts'
 import type { Request } from '../request.ts'
 
 /** A revocation outlasts its token by this much, for slow clocks and for the tokens issued with a renewable one. */

@@ -5,11 +5,11 @@ import { isExpiryDue } from '../../kv/access/tokens.ts'
 import { Level } from '../../kv/feature-level.ts'
 import type { Members } from '../../replica/membership/members.ts'
 import type { Replica } from '../../replica/replica.ts'
-import { NO_CHANGE } from '../../wire/access-control.ts'
-import { type ErrorDetail, refusal } from '../../wire/error-detail.ts'
-import { NO_BYTES } from '../../wire/protobuf.ts'
+import { NO_CHANGE } from '../../wire/access/access-control.ts'
+import { type ErrorDetail, refusal } from '../../wire/errors/error-detail.ts'
+import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 import { changeRightsMethod } from '../../wire/services.ts'
-import type { TokenChange } from '../../wire/token-table.ts'
+import type { TokenChange } from '../../wire/access/token-table.ts'
 import {
   ID_BYTES,
   KEY_BYTES,
@@ -20,7 +20,7 @@ import {
   signingKeyOf,
   type TokenClaims,
   type TokenOrigin,
-} from '../../wire/token.ts'
+} from '../../wire/access/token.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 import type { PeerChannels } from '../peer-channels.ts'
 

@@ -10,7 +10,7 @@ import {
 import { Level } from '../../kv/feature-level.ts'
 import type { HeldLeases } from '../../kv/types.ts'
 import { StateWaits } from '../../replica/state-waits.ts'
-import { NO_BYTES } from '../../wire/protobuf.ts'
+import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 import {
   ID_BYTES,
   isOldKind,
@@ -20,7 +20,7 @@ import {
   OLD_KIND,
   type ParsedToken,
   parseToken,
-} from '../../wire/token.ts'
+} from '../../wire/access/token.ts'
 
 const MAX_CACHED = 10_000
 

@@ -20,7 +20,7 @@ import { CONNECTION_LIMITS, FloodLimit, type ConnectionLimits } from './limits.t
 import { SendQueue } from './send-queue.ts'
 import { Http2Stream, type StreamListener, type StreamOwner } from './stream.ts'
 import { describeSocketError } from '../../system-errors.ts'
-import { NO_BYTES } from '../../wire/protobuf.ts'
+import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 
 export interface ConnectionOptions {
   /**

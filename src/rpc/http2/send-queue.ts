@@ -3,7 +3,7 @@ import { queueMicrotask } from '../../clock.ts'
 import { DEFAULT_WINDOW, Flag, FrameType, MAX_FRAME_BYTES, MAX_WINDOW, FRAME_HEADER_BYTES } from './frames.ts'
 import { NO_TABLE, TABLE_BYTES } from './hpack.ts'
 import type { FloodLimit } from './limits.ts'
-import { NO_BYTES } from '../../wire/protobuf.ts'
+import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 
 /** Maximum number of open streams until the server announces its own limit. */
 const INITIAL_MAX_STREAMS = 100

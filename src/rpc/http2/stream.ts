@@ -2,7 +2,7 @@ import { queueMicrotask } from '../../clock.ts'
 import { ErrorCode, Flag, FrameType, MAX_FRAME_BYTES, uint32 } from './frames.ts'
 import type { Headers } from './headers.ts'
 import type { Sender, SendQueue, SendResult } from './send-queue.ts'
-import { NO_BYTES } from '../../wire/protobuf.ts'
+import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 
 /** Receives a stream's events. They are never delivered synchronously from the stream's own methods. */
 export interface StreamListener {

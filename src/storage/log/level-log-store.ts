@@ -8,14 +8,14 @@ import {
   EntryKind,
   LOG_START,
 } from '../../raft/types.ts'
-import { concatEntries, decodeEntries } from '../../wire/entry.ts'
+import { concatEntries, decodeEntries } from '../../wire/log/entry.ts'
 import {
   type HeldChanges,
   decodeHeldWrites,
   encodeHeldWrites,
   type HeldRecord,
-} from '../../wire/fast-writes.ts'
-import type { LogState } from '../../wire/log-state.ts'
+} from '../../wire/exchange/fast-writes.ts'
+import type { LogState } from '../../wire/log/log-state.ts'
 import { damaged } from '../disk-failure.ts'
 import type { Database, DatabaseBatch } from '../disk.ts'
 import { TrimPoints, keysBetween, nextTrimBatch, type TrimBatch } from './log-trimming.ts'

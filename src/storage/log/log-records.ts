@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib'
 import type { LogEntry, LogIndex } from '../../raft/types.ts'
-import { concatEntries } from '../../wire/entry.ts'
-import { decodeLogState, encodeLogState, type LogState } from '../../wire/log-state.ts'
+import { concatEntries } from '../../wire/log/entry.ts'
+import { decodeLogState, encodeLogState, type LogState } from '../../wire/log/log-state.ts'
 import { damaged } from '../disk-failure.ts'
 import type { Database, DatabaseBatch, DatabaseRange } from '../disk.ts'
 

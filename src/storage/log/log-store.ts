@@ -1,7 +1,7 @@
 import type { Write } from '../../raft/boundary.ts'
 import type { IndexedConfiguration } from '../../raft/configuration.ts'
 import type { HardState, LogEntry, LogIndex, LogPosition, Term } from '../../raft/types.ts'
-import type { HeldChanges, HeldRecord } from '../../wire/fast-writes.ts'
+import type { HeldChanges, HeldRecord } from '../../wire/exchange/fast-writes.ts'
 
 /** The contents of the log at startup. */
 export interface RecoveredLog {

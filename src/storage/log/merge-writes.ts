@@ -1,7 +1,7 @@
 import { BrokenInvariantError } from '../../errors.ts'
 import type { LogReset, Write } from '../../raft/boundary.ts'
 import type { HardState, LogEntry, LogPosition } from '../../raft/types.ts'
-import { verifyChain } from '../../wire/entry.ts'
+import { verifyChain } from '../../wire/log/entry.ts'
 
 /** The combined effect of several writes: the last hard state, and the entries that remain. */
 export interface MergedWrite {

@@ -3,7 +3,7 @@ import { checkSeal, damaged, keyNumber, readRecord, type Meta } from '../../kv/l
 import type { Change } from '../../kv/rows/change.ts'
 import { Session, type CachedResponse } from '../../kv/sessions.ts'
 import { ElementKind, SetHash } from '../../kv/set-hash.ts'
-import { Writer, type Reader } from '../../wire/protobuf.ts'
+import { Writer, type Reader } from '../../wire/encoding/protobuf.ts'
 
 /**
  * The key prefixes of a format 4 state:

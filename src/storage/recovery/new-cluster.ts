@@ -2,7 +2,7 @@ import { randomBytes as systemRandomBytes } from 'node:crypto'
 import { type Clock, timeOfDay } from '../../clock.ts'
 import { WrongDirectoryError } from '../../errors.ts'
 import { revisionOfNow } from '../../kv/succession.ts'
-import { newArchiveDirName } from '../../wire/archive-and-standby.ts'
+import { newArchiveDirName } from '../../wire/recovery/archive-and-standby.ts'
 import {
   randomIncarnation as systemIncarnation,
   singleNodeIdentity,

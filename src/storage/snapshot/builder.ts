@@ -1,7 +1,7 @@
 import type { Clock } from '../../clock.ts'
 import { DamagedDataError } from '../../errors.ts'
 import type { StateChange } from '../../kv/types.ts'
-import { WireError } from '../../wire/protobuf.ts'
+import { WireError } from '../../wire/encoding/protobuf.ts'
 import type { Disk } from '../disk.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'
 import type { SummarySettings } from '../state/row-summaries.ts'

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib'
-import { assertRoom, bytesFieldSize, optionalUintSize, Reader, Writer } from '../../wire/protobuf.ts'
+import { assertRoom, bytesFieldSize, optionalUintSize, Reader, Writer } from '../../wire/encoding/protobuf.ts'
 import type { SnapshotChunk, SnapshotCursor, SnapshotMeta } from './snapshot.ts'
 import { decodeMeta } from '../../kv/layout.ts'
 import { combinedHash } from '../../kv/state-hash.ts'

@@ -1,6 +1,6 @@
 import type { IndexedConfiguration } from '../../raft/configuration.ts'
 import type { LogPosition } from '../../raft/types.ts'
-import type { ArchiveAndStandby } from '../../wire/archive-and-standby.ts'
+import type { ArchiveAndStandby } from '../../wire/recovery/archive-and-standby.ts'
 
 /** A snapshot's metadata, which the receiver gets before the first chunk. */
 export interface SnapshotMeta {

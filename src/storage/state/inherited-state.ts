@@ -13,7 +13,7 @@ import {
 } from '../../kv/succession.ts'
 import type { StateChange } from '../../kv/types.ts'
 import type { LogPosition } from '../../raft/types.ts'
-import { type ArchiveSettings, NO_ARCHIVE_OR_STANDBY } from '../../wire/archive-and-standby.ts'
+import { type ArchiveSettings, NO_ARCHIVE_OR_STANDBY } from '../../wire/recovery/archive-and-standby.ts'
 import type { Disk } from '../disk.ts'
 import { LevelStateStore } from './level-state-store.ts'
 

@@ -1,4 +1,4 @@
-import { prefixEnd } from '../../wire/range.ts'
+import { prefixEnd } from '../../wire/keys/range.ts'
 import { type Clock, nextTurn } from '../../clock.ts'
 import type { StoredRows } from '../../kv/rows/loader.ts'
 import { BUCKET_ROWS, type LiveRows, type RowRanges } from '../../kv/rows/row-directory.ts'

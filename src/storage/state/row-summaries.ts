@@ -3,7 +3,7 @@ import { RowReader } from '../../kv/rows/change.ts'
 import { checkedRow, type StoredRow } from '../../kv/rows/loader.ts'
 import { BUCKET_ROWS, countBits, type RowRanges } from '../../kv/rows/row-directory.ts'
 import type { StateChange } from '../../kv/types.ts'
-import { type Reader, Writer } from '../../wire/protobuf.ts'
+import { type Reader, Writer } from '../../wire/encoding/protobuf.ts'
 
 export interface SummarySettings {
   /** A store of up to this many bytes has no summaries. In a larger one, this many of the newest may lack them. */

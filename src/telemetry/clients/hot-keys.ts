@@ -1,5 +1,5 @@
 import type { ClientAccount } from '../../rpc/client-accounts.ts'
-import { keyString } from '../../wire/transaction.ts'
+import { keyString } from '../../wire/keys/transaction.ts'
 import { type KeyUses, MAX_KEY_BYTES } from './key-uses.ts'
 import { Sketch, type Tally } from './sketch.ts'
 

@@ -1,5 +1,5 @@
 import type { TracedCaller } from '../../rpc/tracer.ts'
-import { type TraceContext, validTrace } from '../../wire/trace-context.ts'
+import { type TraceContext, validTrace } from '../../wire/exchange/trace-context.ts'
 
 /**
  * Returns the caller's span, in the formats that OTEL_PROPAGATORS lists. As in a composite propagator, the last one that

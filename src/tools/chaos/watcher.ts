@@ -1,4 +1,4 @@
-import type { Connector } from '../../client/runtime.ts'
+import type { Connector } from '../../client/network/runtime.ts'
 import type { Clock } from '../../clock.ts'
 import { pause } from './waiting.ts'
 

@@ -1,6 +1,6 @@
 import { type HistoryEvent, HistoryRecorder, type KvEntry, type Request } from '../check/index.ts'
 import type { BalsaClient } from '../../client/client.ts'
-import type { Entry } from '../../client/results.ts'
+import type { Entry } from '../../client/calls/results.ts'
 import type { Clock } from '../../clock.ts'
 import { BalsaError } from '../../errors.ts'
 import type { Rng } from './rng.ts'

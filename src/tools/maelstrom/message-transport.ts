@@ -8,8 +8,8 @@ import type {
   Transport,
   TransportHandler,
 } from '../../transport/transport.ts'
-import { decodePeerFrame, encodePeerFrame } from '../../wire/message.ts'
-import { WireError } from '../../wire/protobuf.ts'
+import { decodePeerFrame, encodePeerFrame } from '../../wire/peers/message.ts'
+import { WireError } from '../../wire/encoding/protobuf.ts'
 import type { Body } from './protocol.ts'
 
 /** The body type that carries Raft messages. */

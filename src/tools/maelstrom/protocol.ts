@@ -1,4 +1,4 @@
-import type { ErrorDetail } from '../../wire/error-detail.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import type { Json } from './json.ts'
 
 /** A message body: its type, and the fields for that type. */

@@ -1,5 +1,5 @@
 import type { Store } from '../../replica/store.ts'
-import { keyAfter } from '../../wire/range.ts'
+import { keyAfter } from '../../wire/keys/range.ts'
 import type { CommandResult, KeyEntry, Operation } from '../../wire/types.ts'
 import { canonicalJson, type Json } from './json.ts'
 import { errorBody, MaelstromError, MalformedRequest, type Body } from './protocol.ts'

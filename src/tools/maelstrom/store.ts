@@ -1,6 +1,6 @@
 import type { Store } from '../../replica/store.ts'
-import type { ErrorDetail } from '../../wire/error-detail.ts'
-import type { ReadRequest } from '../../wire/reads.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
+import type { ReadRequest } from '../../wire/keys/reads.ts'
 import type { CommandResult, KeyEntry, Operation } from '../../wire/types.ts'
 import { canonicalJson, JsonError, type Json } from './json.ts'
 import { MalformedRequest, type Body } from './protocol.ts'

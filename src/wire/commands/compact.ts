@@ -1,6 +1,6 @@
-import { message, uint } from '../codec.ts'
+import { message, uint } from '../encoding/codec.ts'
 import { Level } from '../feature-level.ts'
-import { type LeveledFields, leveled } from '../leveled.ts'
+import { type LeveledFields, leveled } from '../encoding/leveled.ts'
 import { commandRequest } from '../unary/header.ts'
 import type { CommandDefinition, ResponseWith } from './definition.ts'
 

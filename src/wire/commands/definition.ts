@@ -1,7 +1,7 @@
-import type { Codec, MessageType } from '../codec.ts'
+import type { Codec, MessageType } from '../encoding/codec.ts'
 import { Level } from '../feature-level.ts'
-import type { KeyRange } from '../range.ts'
-import type { CommandResult } from '../results.ts'
+import type { KeyRange } from '../keys/range.ts'
+import type { CommandResult } from '../keys/results.ts'
 import type { CommandOf } from '../unary/header.ts'
 
 /**

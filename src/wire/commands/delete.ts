@@ -1,7 +1,7 @@
-import { bool, bytes, message, optional, uint } from '../codec.ts'
+import { bool, bytes, message, optional, uint } from '../encoding/codec.ts'
 import { Level } from '../feature-level.ts'
-import { type LeveledFields, leveled } from '../leveled.ts'
-import { keyEntry } from '../reads.ts'
+import { type LeveledFields, leveled } from '../encoding/leveled.ts'
+import { keyEntry } from '../keys/reads.ts'
 import { commandRequest } from '../unary/header.ts'
 import type { CommandDefinition, ResponseWith } from './definition.ts'
 

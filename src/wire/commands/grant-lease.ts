@@ -1,8 +1,8 @@
-import { type Codec, message, optional, uint } from '../codec.ts'
+import { type Codec, message, optional, uint } from '../encoding/codec.ts'
 import { Level } from '../feature-level.ts'
-import { type LeaseOwner, leaseId, leaseOwner } from '../leases.ts'
-import { type LeveledFields, leveled } from '../leveled.ts'
-import type { CommandResult } from '../results.ts'
+import { type LeaseOwner, leaseId, leaseOwner } from '../keys/leases.ts'
+import { type LeveledFields, leveled } from '../encoding/leveled.ts'
+import type { CommandResult } from '../keys/results.ts'
 import { commandRequest } from '../unary/header.ts'
 import type { CommandDefinition } from './definition.ts'
 

@@ -1,7 +1,7 @@
-import { type Codec, converted, message, optional, string, uint } from '../codec.ts'
+import { type Codec, converted, message, optional, string, uint } from '../encoding/codec.ts'
 import { Level } from '../feature-level.ts'
-import { type IncrementOperation, incrementOperation } from '../operations.ts'
-import type { CommandResult } from '../results.ts'
+import { type IncrementOperation, incrementOperation } from '../keys/operations.ts'
+import type { CommandResult } from '../keys/results.ts'
 import {
   type OutOfBounds,
   StepResults,
@@ -9,7 +9,7 @@ import {
   outOfBoundsIn,
   sumIn,
   sumResults,
-} from '../transaction.ts'
+} from '../keys/transaction.ts'
 import { type CommandOf, commandOf, commandRequest } from '../unary/header.ts'
 import { UNARY_INCREMENT, int64, loggedIncrement } from '../unary/integers.ts'
 import { type CommandDefinition, ITEM_OVERHEAD, type ResponseWith } from './definition.ts'

@@ -1,8 +1,8 @@
-import { bool, message, optional, uint, unlessZero } from '../codec.ts'
+import { bool, message, optional, uint, unlessZero } from '../encoding/codec.ts'
 import { Level } from '../feature-level.ts'
-import { type LeveledFields, leveled } from '../leveled.ts'
-import { PAIR, type Put } from '../operations.ts'
-import { keyEntry } from '../reads.ts'
+import { type LeveledFields, leveled } from '../encoding/leveled.ts'
+import { PAIR, type Put } from '../keys/operations.ts'
+import { keyEntry } from '../keys/reads.ts'
 import { commandRequest } from '../unary/header.ts'
 import type { CommandDefinition, ResponseWith } from './definition.ts'
 

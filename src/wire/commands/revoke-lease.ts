@@ -1,8 +1,8 @@
-import { type Codec, bool, message, uint } from '../codec.ts'
+import { type Codec, bool, message, uint } from '../encoding/codec.ts'
 import { Level } from '../feature-level.ts'
-import { leaseId } from '../leases.ts'
-import { type LeveledFields, leveled } from '../leveled.ts'
-import type { CommandResult } from '../results.ts'
+import { leaseId } from '../keys/leases.ts'
+import { type LeveledFields, leveled } from '../encoding/leveled.ts'
+import type { CommandResult } from '../keys/results.ts'
 import { commandRequest } from '../unary/header.ts'
 import type { CommandDefinition } from './definition.ts'
 

@@ -1,7 +1,7 @@
-import { ACCESS_CHANGE, type AccessChange, accessChange } from '../access-control.ts'
-import type { Codec } from '../codec.ts'
+import { ACCESS_CHANGE, type AccessChange, accessChange } from '../access/access-control.ts'
+import type { Codec } from '../encoding/codec.ts'
 import { Level } from '../feature-level.ts'
-import { leveled } from '../leveled.ts'
+import { leveled } from '../encoding/leveled.ts'
 import { type CommandOf, NO_SESSION, commandOf } from '../unary/header.ts'
 import type { CommandDefinition } from './definition.ts'
 

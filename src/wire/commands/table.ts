@@ -1,5 +1,5 @@
-import { type Members, leveledOneOf } from '../leveled.ts'
-import type { IncrementOperation } from '../operations.ts'
+import { type Members, leveledOneOf } from '../encoding/leveled.ts'
+import type { IncrementOperation } from '../keys/operations.ts'
 import { type CasOperation, casCommand } from './cas.ts'
 import { type CompactOperation, compactCommand } from './compact.ts'
 import type { CommandDefinition } from './definition.ts'

@@ -1,4 +1,4 @@
-import { type Codec, message, string, uint } from '../codec.ts'
+import { type Codec, message, string, uint } from '../encoding/codec.ts'
 
 /** The requested lifetime of a token; 0 for the node's default. */
 export interface IssueTokenRequest {

@@ -1,5 +1,5 @@
-import { converted, message, type MessageType, uint } from '../codec.ts'
-import type { LeveledFields } from '../leveled.ts'
+import { converted, message, type MessageType, uint } from '../encoding/codec.ts'
+import type { LeveledFields } from '../encoding/leveled.ts'
 
 /** A command with one kind of operation. */
 export interface CommandOf<O> extends Header {

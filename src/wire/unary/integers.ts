@@ -1,9 +1,9 @@
 // Unary calls accept integers where the log has decimal text. They are converted when the request is decoded, so they
 // never reach the log, and need no feature level. An older node that gets such a request skips them, and then refuses
 // it, because an increment has no amount or a condition has no subject.
-import { converted, type FieldType, mapped, type MessageType, optional } from '../codec.ts'
+import { converted, type FieldType, mapped, type MessageType, optional } from '../encoding/codec.ts'
 import { Level } from '../feature-level.ts'
-import { leveled, type LeveledFields } from '../leveled.ts'
+import { leveled, type LeveledFields } from '../encoding/leveled.ts'
 import {
   conditionWith,
   type CounterRange,
@@ -12,8 +12,8 @@ import {
   type Operand,
   type Transaction,
   transactionWith,
-} from '../operations.ts'
-import { type Reader, WireError, WireType, type Writer } from '../protobuf.ts'
+} from '../keys/operations.ts'
+import { type Reader, WireError, WireType, type Writer } from '../encoding/protobuf.ts'
 
 /** A signed integer, for use in `optional` or a oneof. The field number must be below 16. */
 export const int64: FieldType<bigint> = Object.freeze({

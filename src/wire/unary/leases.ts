@@ -1,5 +1,5 @@
-import { bool, type Codec, list, message, unlessZero } from '../codec.ts'
-import { leaseQuery, leaseStatus, type LeasePage, type LeaseQuery } from '../leases.ts'
+import { bool, type Codec, list, message, unlessZero } from '../encoding/codec.ts'
+import { leaseQuery, leaseStatus, type LeasePage, type LeaseQuery } from '../keys/leases.ts'
 
 /** KeepLeaseAliveRequest and LeaseTimeToLiveRequest share their first fields with LeaseQuery. */
 export const leasesRequest: Codec<LeaseQuery> = leaseQuery

@@ -1,6 +1,6 @@
 // The messages of locks.proto, which describes their fields.
-import { bool, bytes, type Codec, message, string, stringEnum, uint, uint32 } from '../codec.ts'
-import { leaseId } from '../leases.ts'
+import { bool, bytes, type Codec, message, string, stringEnum, uint, uint32 } from '../encoding/codec.ts'
+import { leaseId } from '../keys/leases.ts'
 
 /** The start of the paths of the service's methods. */
 export const LOCKS_PATH = '/balsa.v1.Locks/'

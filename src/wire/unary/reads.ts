@@ -1,6 +1,6 @@
-import { bytes, type Codec, converted, message, optional, uint } from '../codec.ts'
-import { NO_BYTES, WireError } from '../protobuf.ts'
-import { WHOLE_RANGE } from '../range.ts'
+import { bytes, type Codec, converted, message, optional, uint } from '../encoding/codec.ts'
+import { NO_BYTES, WireError } from '../encoding/protobuf.ts'
+import { WHOLE_RANGE } from '../keys/range.ts'
 import {
   keyEntry,
   READ_REQUEST,
@@ -9,7 +9,7 @@ import {
   readRequest,
   readResult,
   type ReadResult,
-} from '../reads.ts'
+} from '../keys/reads.ts'
 import type { KeyEntry } from '../types.ts'
 
 /** The response to a read of one key. */

@@ -1,4 +1,4 @@
-import { type Codec, message, uint } from '../codec.ts'
+import { type Codec, message, uint } from '../encoding/codec.ts'
 
 export const openSessionRequest: Codec<{ readonly ttlMs: number }> = message({ ttlMs: [1, uint] })
 export const openSessionResponse: Codec<{ readonly session: number }> = message({ session: [1, uint] })

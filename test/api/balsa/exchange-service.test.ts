@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import type { LeaderHint } from '../../../src/errors.ts'
 import type { IncomingListener, IncomingStream } from '../../../src/rpc/message-stream.ts'
 import type { PendingRead } from '../../../src/replica/pending.ts'
-import { decodeServerFrame, encodeClientFrame, encodeClientHello } from '../../../src/wire/frames.ts'
+import { decodeServerFrame, encodeClientFrame, encodeClientHello } from '../../../src/wire/exchange/frames.ts'
 import { CLUSTER, exchangesOf } from '../../requests/support/router.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 

@@ -7,14 +7,14 @@ import type { IncomingStream, StreamStatus } from '../../../src/rpc/message-stre
 import { PeerChannels } from '../../../src/requests/peer-channels.ts'
 import { tooBusy } from '../../../src/replica/refusals.ts'
 import type { Store } from '../../../src/replica/store.ts'
-import { encodeCommand } from '../../../src/wire/command.ts'
+import { encodeCommand } from '../../../src/wire/log/command.ts'
 import {
   decodeServerFrame,
   encodeClientFrame,
   encodeClientHello,
   type ClientRequest,
   type ServerFrame,
-} from '../../../src/wire/frames.ts'
+} from '../../../src/wire/exchange/frames.ts'
 import { exchangeMethod } from '../../../src/wire/services.ts'
 import { testServer } from '../../rpc/support.ts'
 import { until } from '../../support/until.ts'

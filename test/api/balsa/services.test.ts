@@ -13,7 +13,7 @@ import {
   encodeClientHello,
   type ClientRequest,
   type ServerResponse,
-} from '../../../src/wire/frames.ts'
+} from '../../../src/wire/exchange/frames.ts'
 import { loadProtos } from '../../../src/wire/proto.ts'
 import { exchangeMethod, kvMethods } from '../../../src/wire/services.ts'
 import { getManyRequest, getRequest } from '../../../src/wire/unary/reads.ts'

@@ -4,7 +4,7 @@ import { EtcdQueue } from '../../../src/api/etcd/coordination/queue.ts'
 import { BlockingCaller } from '../../../src/api/queue/blocking-caller.ts'
 import { guardsOf } from '../../requests/support/router.ts'
 import type { EtcdNode } from '../../../src/api/etcd/node.ts'
-import { encodedRead, type ReadRequest } from '../../../src/wire/reads.ts'
+import { encodedRead, type ReadRequest } from '../../../src/wire/keys/reads.ts'
 import { rangeResponse } from '../../../src/wire/unary/reads.ts'
 
 const PLACE = { key: Buffer.from('q/1f'), token: 5, seenAt: 5, isNew: true, lease: 0x1fn }

@@ -6,7 +6,7 @@ import { type RangeRequest, methodsOf, loadEtcdProtos } from '../../../src/api/e
 import type { EtcdNode } from '../../../src/api/etcd/node.ts'
 import { ReadJob } from '../../../src/api/etcd/read-job.ts'
 import type { LocalRead } from '../../../src/replica/pending.ts'
-import { EncodedEntries, encodedRead } from '../../../src/wire/reads.ts'
+import { EncodedEntries, encodedRead } from '../../../src/wire/keys/reads.ts'
 import { rangeResponse } from '../../../src/wire/unary/reads.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { Scheduler } from '../../../src/scheduler.ts'

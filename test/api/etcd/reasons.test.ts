@@ -13,9 +13,9 @@ import {
   encodeErrorDetail,
   refusalFor,
   type ErrorDetail,
-} from '../../../src/wire/error-detail.ts'
-import { reasonFromMessage } from '../../../src/wire/legacy-reasons.ts'
-import type { AccessChange } from '../../../src/wire/access-control.ts'
+} from '../../../src/wire/errors/error-detail.ts'
+import { reasonFromMessage } from '../../../src/wire/errors/legacy-reasons.ts'
+import type { AccessChange } from '../../../src/wire/access/access-control.ts'
 import type { Operation } from '../../../src/wire/types.ts'
 import { readAt, Replica } from '../../kv/support.ts'
 

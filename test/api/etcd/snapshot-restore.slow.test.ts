@@ -17,7 +17,7 @@ import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { zipOf } from '../../support/zip.ts'
 import { byGrpc, withToken } from './support/etcd-client.ts'
-import { hashPassword } from '../../../src/wire/access-control.ts'
+import { hashPassword } from '../../../src/wire/access/access-control.ts'
 import { forgedToken } from '../../support/forged-token.ts'
 
 const b = (text: string): string => Buffer.from(text).toString('base64')

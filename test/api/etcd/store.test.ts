@@ -7,7 +7,7 @@ import { EtcdStore } from '../../../src/api/etcd/store.ts'
 import type { Pending } from '../../../src/replica/pending.ts'
 import { status } from '../../../src/rpc/status.ts'
 import type { Method } from '../../../src/requests/request.ts'
-import type { ErrorDetail } from '../../../src/wire/error-detail.ts'
+import type { ErrorDetail } from '../../../src/wire/errors/error-detail.ts'
 
 const clock = {
   now: () => 0,

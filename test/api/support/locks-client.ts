@@ -1,7 +1,7 @@
 import { Client, credentials, Metadata, type ServiceError } from '@grpc/grpc-js'
 import { loadSync, type ServiceDefinition } from '@grpc/proto-loader'
 import type { BalsaClient } from '../../../src/client/client.ts'
-import { decodeErrorDetail, ERROR_TRAILER } from '../../../src/wire/error-detail.ts'
+import { decodeErrorDetail, ERROR_TRAILER } from '../../../src/wire/errors/error-detail.ts'
 import { PROTOS } from '../../../src/wire/proto.ts'
 import { until } from '../../support/until.ts'
 

@@ -14,7 +14,7 @@ import { DamagedDataError, InvalidArgumentError } from '../../../src/errors.ts'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import { AGE } from '../../../src/backup/encryption.ts'
-import { EMPTY_RECORD, type RevisionRecord } from '../../../src/wire/revision-record.ts'
+import { EMPTY_RECORD, type RevisionRecord } from '../../../src/wire/recovery/revision-record.ts'
 import { archiveIn, assertReads, history, HOUR_MS, KEYS, timeOf, write, writeBase } from './support.ts'
 
 type Key = keyof typeof KEYS

@@ -6,7 +6,7 @@ import { JournalFile } from '../../../src/backup/archive/writer/journal-file.ts'
 import { Journal, type JournalDeps } from '../../../src/backup/archive/writer/journal.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../../src/raft/types.ts'
-import { encodeTimeStamp } from '../../../src/wire/command.ts'
+import { encodeTimeStamp } from '../../../src/wire/log/command.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 
 /** A follower's journal, backed by a store that only counts. */

@@ -5,8 +5,8 @@ import { Level } from '../../../src/kv/feature-level.ts'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
 import { EMPTY_META, encodeMeta } from '../../../src/kv/layout.ts'
 import { BackupEncoder, type BackupFileHead } from '../../../src/backup/format.ts'
-import { NO_ARCHIVE_OR_STANDBY } from '../../../src/wire/archive-and-standby.ts'
-import { EMPTY_RECORD, type RevisionRecord } from '../../../src/wire/revision-record.ts'
+import { NO_ARCHIVE_OR_STANDBY } from '../../../src/wire/recovery/archive-and-standby.ts'
+import { EMPTY_RECORD, type RevisionRecord } from '../../../src/wire/recovery/revision-record.ts'
 
 export const HOUR_MS = 3_600_000
 

@@ -6,7 +6,7 @@ import type { Archive } from '../../../src/backup/archive/archive.ts'
 import { spansOf } from '../../../src/backup/archive/catalog.ts'
 import { isBaseDue, mergeSegments, prune } from '../../../src/backup/archive/maintenance.ts'
 import { DamagedDataError } from '../../../src/errors.ts'
-import { EMPTY_RECORD, type RevisionRecord } from '../../../src/wire/revision-record.ts'
+import { EMPTY_RECORD, type RevisionRecord } from '../../../src/wire/recovery/revision-record.ts'
 import { archiveIn, assertReads, history, HOUR_MS, timeOf, write, writeBase } from './support.ts'
 
 describe('archive objects', () => {

@@ -5,7 +5,7 @@ import { Router } from '../../../src/tools/maelstrom/router.ts'
 import type { RoleStatus } from '../../../src/raft/boundary.ts'
 import type { PendingWrite } from '../../../src/replica/pending.ts'
 import { Store } from '../../../src/replica/store.ts'
-import type { ErrorDetail } from '../../../src/wire/error-detail.ts'
+import type { ErrorDetail } from '../../../src/wire/errors/error-detail.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 const LIMITS = { maxKeyBytes: 100, maxValueBytes: 100, maxRequestBytes: 1000 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { MemberAction } from '../../../src/wire/members.ts'
+import type { MemberAction } from '../../../src/wire/admin/members.ts'
 import { CalmCluster } from '../../../campaigns/sim/calm.ts'
 import { peerAddress } from '../../../campaigns/sim/engine/addresses.ts'
 import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'

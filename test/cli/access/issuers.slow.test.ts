@@ -12,10 +12,10 @@ import { allFeatures, LiveCluster, type LiveNode, startLiveNode } from '../../su
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { fakeWorld } from '../support/fake-context.ts'
-import { openBackup } from '../../../src/client/backup.ts'
-import { callAsOperator } from '../../../src/client/operator-call.ts'
-import { accessChange } from '../../../src/wire/access-control.ts'
-import { NO_ISSUER } from '../../../src/wire/issuers.ts'
+import { openBackup } from '../../../src/client/admin/backup.ts'
+import { callAsOperator } from '../../../src/client/admin/operator-call.ts'
+import { accessChange } from '../../../src/wire/access/access-control.ts'
+import { NO_ISSUER } from '../../../src/wire/access/issuers.ts'
 import { kvMethods } from '../../../src/wire/services.ts'
 
 const ROOT = { BALSA_USER: 'root:a long password' }

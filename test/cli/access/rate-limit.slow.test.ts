@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BalsaClient } from '../../../src/client/client.ts'
-import { unaryCall } from '../../../src/client/unary-call.ts'
+import { unaryCall } from '../../../src/client/network/unary-call.ts'
 import { issueTokenMethod } from '../../../src/wire/services.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
 import { callConsole } from '../../support/console.ts'

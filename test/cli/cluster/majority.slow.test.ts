@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { ReadOptions } from '../../../src/client/arguments.ts'
+import type { ReadOptions } from '../../../src/client/calls/arguments.ts'
 import type { EndedCall } from '../../../src/client/monitoring/hooks.ts'
-import type { ClusterStatus, NodeStatus } from '../../../src/client/status.ts'
+import type { ClusterStatus, NodeStatus } from '../../../src/client/admin/status.ts'
 import {
   AbortedError,
   InvalidArgumentError,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { MemberChange } from '../../../src/client/members.ts'
+import type { MemberChange } from '../../../src/client/admin/members.ts'
 import { UnavailableError } from '../../../src/errors.ts'
 import { fakeWorld } from '../support/fake-context.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { ClusterStatus, NodeRole, NodeStatus } from '../../../src/client/status.ts'
+import type { ClusterStatus, NodeRole, NodeStatus } from '../../../src/client/admin/status.ts'
 import { fakeWorld } from '../support/fake-context.ts'
 
 function node(id: string, role: NodeRole, port: number): NodeStatus {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { PassThrough } from 'node:stream'
 import { describe, it } from 'node:test'
-import type { ClusterStatus, NodeStatus } from '../../../src/client/status.ts'
+import type { ClusterStatus, NodeStatus } from '../../../src/client/admin/status.ts'
 import { fakeWorld } from '../support/fake-context.ts'
 
 const activity = {

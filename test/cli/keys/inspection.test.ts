@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { hostname } from 'node:os'
 import { after, before, describe, it } from 'node:test'
-import { setLimit } from '../../../src/client/operator-call.ts'
+import { setLimit } from '../../../src/client/admin/operator-call.ts'
 import { LiveCluster } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa } from '../support/balsa.ts'

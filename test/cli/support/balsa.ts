@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { openBackup } from '../../../src/client/backup.ts'
+import { openBackup } from '../../../src/client/admin/backup.ts'
 import { BalsaClient } from '../../../src/client/client.ts'
 import { type FakeOptions, type FakeWorld, fakeWorld } from './fake-context.ts'
 

@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import { Archive } from '../../../src/backup/archive/archive.ts'
 import { openStore } from '../../../src/backup/archive/stores/open.ts'
 import { archiveOf } from '../../../src/health/progress.ts'
-import { setArchive } from '../../../src/client/operator-call.ts'
+import { setArchive } from '../../../src/client/admin/operator-call.ts'
 import { TestCluster } from '../../support/cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 

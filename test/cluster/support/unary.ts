@@ -1,5 +1,5 @@
 import { Client, credentials, Metadata, type ServiceError } from '@grpc/grpc-js'
-import { decodeErrorDetail, type ErrorDetail } from '../../../src/wire/error-detail.ts'
+import { decodeErrorDetail, type ErrorDetail } from '../../../src/wire/errors/error-detail.ts'
 import { loadProtos } from '../../../src/wire/proto.ts'
 
 /** The result of a unary call: the response, or the gRPC status with Balsa's error detail, if any. */

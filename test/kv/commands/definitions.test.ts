@@ -4,7 +4,7 @@ import { takesSpace } from '../../../src/kv/commands/admission.ts'
 import type { CommandRules } from '../../../src/kv/commands/rules.ts'
 import type { Writes } from '../../../src/kv/writes.ts'
 import { type AnyCommand, COMMANDS } from '../../../src/wire/commands/table.ts'
-import { isPlainPut, mayBeFast } from '../../../src/wire/fast-writes.ts'
+import { isPlainPut, mayBeFast } from '../../../src/wire/exchange/fast-writes.ts'
 import type { Operation } from '../../../src/wire/types.ts'
 import { RandomOperations } from './random-operations.ts'
 

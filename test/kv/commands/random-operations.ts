@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
-import { toAccessChange } from '../../../src/wire/access-control.ts'
-import { keyAfter, type KeyRange, WHOLE_RANGE } from '../../../src/wire/range.ts'
+import { toAccessChange } from '../../../src/wire/access/access-control.ts'
+import { keyAfter, type KeyRange, WHOLE_RANGE } from '../../../src/wire/keys/range.ts'
 import type { Condition, Operation, Put, Step, Transaction } from '../../../src/wire/types.ts'
 
 /** Valid and invalid operations on a few keys. Recorded digests depend on the exact sequence. */

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { SEAL_SIZE, sealedRecord } from '../../../src/kv/layout.ts'
 import { changeSize, checksumBefore, RowReader, writeChange } from '../../../src/kv/rows/change.ts'
-import { bytesFieldSize, WireError, Writer } from '../../../src/wire/protobuf.ts'
+import { bytesFieldSize, WireError, Writer } from '../../../src/wire/encoding/protobuf.ts'
 
 const uint = fc.oneof(
   fc.maxSafeNat(),

@@ -7,7 +7,7 @@ import {
   type NodeId,
   type Term,
 } from '../../../src/raft/types.ts'
-import { configurationIn } from '../../../src/wire/configuration.ts'
+import { configurationIn } from '../../../src/wire/log/configuration.ts'
 import type { IndexedConfiguration } from '../../../src/raft/configuration.ts'
 import type { InitialState } from '../../../src/raft/state.ts'
 import type { Write } from '../../../src/raft/boundary.ts'

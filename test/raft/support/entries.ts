@@ -6,8 +6,8 @@ import {
   type Proposal,
   type Term,
 } from '../../../src/raft/types.ts'
-import { configurationCodec } from '../../../src/wire/configuration.ts'
-import { sealEntries } from '../../../src/wire/entry.ts'
+import { configurationCodec } from '../../../src/wire/log/configuration.ts'
+import { sealEntries } from '../../../src/wire/log/entry.ts'
 import type { Configuration } from '../../../src/raft/configuration.ts'
 
 /** A command of the model's state machine: `set KEY VALUE` or `delete KEY`. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { EntryKind, type LogEntry, type LogIndex, type NodeId, type Term } from '../../../src/raft/types.ts'
-import { configurationCodec } from '../../../src/wire/configuration.ts'
+import { configurationCodec } from '../../../src/wire/log/configuration.ts'
 import type { Configuration } from '../../../src/raft/configuration.ts'
 import type { Input, Output } from '../../../src/raft/boundary.ts'
 import type { Message } from '../../../src/raft/messages.ts'

@@ -5,7 +5,7 @@ import { Staleness } from '../../../src/replica/lifecycle/staleness.ts'
 import { Checkpointer } from '../../../src/replica/state/checkpointer.ts'
 import { LevelLogStore } from '../../../src/storage/log/level-log-store.ts'
 import { LevelStateStore } from '../../../src/storage/state/level-state-store.ts'
-import { WHOLE_RANGE } from '../../../src/wire/range.ts'
+import { WHOLE_RANGE } from '../../../src/wire/keys/range.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
 
 const BUDGET_MS = 12_000

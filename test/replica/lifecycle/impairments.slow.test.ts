@@ -5,7 +5,7 @@ import type { NodeConfig } from '../../../src/config/config.ts'
 import type { StopError } from '../../../src/errors.ts'
 import { type Impairment, IMPAIRMENTS } from '../../../src/replica/lifecycle/follower-health.ts'
 import { GIB, MIB } from '../../../src/units.ts'
-import { memberChange } from '../../../src/wire/members.ts'
+import { memberChange } from '../../../src/wire/admin/members.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
 
 const CAUSES: Record<Impairment, (cluster: SimulatedCluster, id: string) => void> = {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Lag } from '../../../src/replica/lifecycle/lag.ts'
-import { memberChange } from '../../../src/wire/members.ts'
+import { memberChange } from '../../../src/wire/admin/members.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
 
 const WAITING = () => ({ stopWaitMs: 20_000 })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { conditionsOf, healthOf } from '../../../src/replica/health/conditions.ts'
 import { STALE_MESSAGE, Staleness } from '../../../src/replica/lifecycle/staleness.ts'
-import { memberChange } from '../../../src/wire/members.ts'
+import { memberChange } from '../../../src/wire/admin/members.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
 
 /** A few writes fill the memory for unwritten changes. */

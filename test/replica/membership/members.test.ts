@@ -13,8 +13,8 @@ import { MemberChanges } from '../../../src/replica/membership/member-changes.ts
 import type { PeerView } from '../../../src/replica/peers/peers.ts'
 import { FeatureLevels } from '../../../src/replica/peers/feature-levels.ts'
 import { Members } from '../../../src/replica/membership/members.ts'
-import { configurationCodec } from '../../../src/wire/configuration.ts'
-import type { MembersRequest } from '../../../src/wire/members.ts'
+import { configurationCodec } from '../../../src/wire/log/configuration.ts'
+import type { MembersRequest } from '../../../src/wire/admin/members.ts'
 
 const IDS = ['n1', 'n2', 'n3']
 

@@ -4,7 +4,7 @@ import { DiskError, OlderCopyError } from '../../../src/errors.ts'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
 import { configurationOf } from '../../../src/raft/configuration.ts'
 import { isOlderCopy } from '../../../src/replica/peers/older-copies.ts'
-import type { Start } from '../../../src/wire/hello.ts'
+import type { Start } from '../../../src/wire/peers/hello.ts'
 
 import { ELECTION_MS, Fixture, n2, PROMISE, REPLY, starts } from '../support/peers-of-n1.ts'
 

@@ -12,7 +12,7 @@ import { loadReplica } from '../../../src/replica/loading.ts'
 import { LongReads } from '../../../src/replica/reads/long-reads.ts'
 import { tooBusy } from '../../../src/replica/refusals.ts'
 import { Scheduler } from '../../../src/scheduler.ts'
-import { type RangeQuery, WHOLE_RANGE } from '../../../src/wire/range.ts'
+import { type RangeQuery, WHOLE_RANGE } from '../../../src/wire/keys/range.ts'
 import { MemoryDisk } from '../../support/memory-disk.ts'
 import { Replica } from '../../kv/support.ts'
 

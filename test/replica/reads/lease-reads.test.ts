@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Heartbeat } from '../../../src/raft/messages.ts'
-import type { ReadRequest } from '../../../src/wire/reads.ts'
-import { WHOLE_RANGE } from '../../../src/wire/range.ts'
+import type { ReadRequest } from '../../../src/wire/keys/reads.ts'
+import { WHOLE_RANGE } from '../../../src/wire/keys/range.ts'
 import { DriverFixture, IGNORED, RecordedRead } from '../support/driven.ts'
 
 /** Performs a lease read. Returns its outcome and the heartbeats that it triggered. */

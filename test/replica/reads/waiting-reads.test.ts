@@ -6,7 +6,7 @@ import type { PendingRead } from '../../../src/replica/pending.ts'
 import { stateReplaced, tooBusy } from '../../../src/replica/refusals.ts'
 import { WaitingReads } from '../../../src/replica/reads/waiting-reads.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { NO_ARCHIVE_OR_STANDBY } from '../../../src/wire/archive-and-standby.ts'
+import { NO_ARCHIVE_OR_STANDBY } from '../../../src/wire/recovery/archive-and-standby.ts'
 import { Scheduler } from '../../../src/scheduler.ts'
 
 const STOPPING = { ...tooBusy(), code: 'UNAVAILABLE' } as const

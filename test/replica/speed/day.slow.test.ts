@@ -6,7 +6,7 @@ import { Comparison } from '../../../src/replica/speed/comparison.ts'
 import { RoundTrips, SyncTimes } from '../../../src/replica/speed/estimates.ts'
 import { MIN_PAUSE_MS, REPORT_MS } from '../../../src/replica/speed/speed-monitor.ts'
 import { Survey, surveyPauseMs } from '../../../src/replica/speed/survey.ts'
-import type { SpeedReport } from '../../../src/wire/ping.ts'
+import type { SpeedReport } from '../../../src/wire/peers/ping.ts'
 
 const DAY_MS = 24 * 3_600_000
 const IDS = ['n1', 'n2', 'n3']

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Comparison } from '../../../src/replica/speed/comparison.ts'
 import { RoundTrips, SyncTimes } from '../../../src/replica/speed/estimates.ts'
-import type { Estimate } from '../../../src/wire/ping.ts'
+import type { Estimate } from '../../../src/wire/peers/ping.ts'
 import { Survey } from '../../../src/replica/speed/survey.ts'
 
 /** Pings for ten seconds. The result is rounded to 10 ms. */

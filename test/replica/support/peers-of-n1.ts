@@ -9,7 +9,7 @@ import { newIdentity } from '../../../src/storage/identity.ts'
 import { StartsFile } from '../../../src/storage/starts-file.ts'
 import { TRANSFER_FEATURE } from '../../../src/transport/hello.ts'
 import type { ForeignNode, Peer, Refusal } from '../../../src/transport/transport.ts'
-import type { Start } from '../../../src/wire/hello.ts'
+import type { Start } from '../../../src/wire/peers/hello.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { MemoryDisk } from '../../support/memory-disk.ts'
 

@@ -11,15 +11,15 @@ import type { PendingWrite } from '../../../src/replica/pending.ts'
 import { tooBusy } from '../../../src/replica/refusals.ts'
 import { ownEntries } from '../../../src/replica/writes/own-entries.ts'
 import { MIB } from '../../../src/units.ts'
-import type { AccessChange } from '../../../src/wire/access-control.ts'
+import type { AccessChange } from '../../../src/wire/access/access-control.ts'
 import {
   decodeSessionChange,
   encodeCommand,
   encodeSessionChange,
   withUser,
-} from '../../../src/wire/command.ts'
-import { NO_ISSUER } from '../../../src/wire/issuers.ts'
-import { NO_BYTES } from '../../../src/wire/protobuf.ts'
+} from '../../../src/wire/log/command.ts'
+import { NO_ISSUER } from '../../../src/wire/access/issuers.ts'
+import { NO_BYTES } from '../../../src/wire/encoding/protobuf.ts'
 import { bytes, Replica, succeeded } from '../../kv/support.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 

@@ -10,7 +10,7 @@ import {
   MAX_STAMP_STEP_MS,
   ownEntries,
 } from '../../../src/replica/writes/own-entries.ts'
-import { decodeCommand, decodeTimeStamp } from '../../../src/wire/command.ts'
+import { decodeCommand, decodeTimeStamp } from '../../../src/wire/log/command.ts'
 import { FeatureLevels } from '../../../src/replica/peers/feature-levels.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 

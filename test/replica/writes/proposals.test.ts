@@ -5,7 +5,7 @@ import { OWN_SESSION, type PendingWrite } from '../../../src/replica/pending.ts'
 import { fairBatch } from '../../../src/replica/writes/batch-planner.ts'
 import { Proposals } from '../../../src/replica/writes/proposals.ts'
 import { leadershipLost, notLeader } from '../../../src/replica/refusals.ts'
-import { refusal } from '../../../src/wire/error-detail.ts'
+import { refusal } from '../../../src/wire/errors/error-detail.ts'
 
 const NOT_EXECUTED = notLeader({ role: 'follower', term: 2, leader: undefined }, () => '')
 const UNKNOWN = leadershipLost('this node no longer leads')

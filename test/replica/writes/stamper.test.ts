@@ -4,7 +4,7 @@ import { systemClock } from '../../../src/clock.ts'
 import { EntryKind } from '../../../src/raft/types.ts'
 import { ownEntry, type PendingWrite } from '../../../src/replica/pending.ts'
 import { Stamper } from '../../../src/replica/writes/stamper.ts'
-import { decodeTimeStamp, encodeTimeStamp, readTimeOfDay } from '../../../src/wire/command.ts'
+import { decodeTimeStamp, encodeTimeStamp, readTimeOfDay } from '../../../src/wire/log/command.ts'
 
 const entryOf = (kind: EntryKind): PendingWrite => ownEntry(kind, new Uint8Array(0))
 const WRITE = entryOf(EntryKind.Command)

@@ -1,4 +1,4 @@
-import { WHOLE_RANGE } from '../../../src/wire/range.ts'
+import { WHOLE_RANGE } from '../../../src/wire/keys/range.ts'
 import type { kvMethods } from '../../../src/wire/services.ts'
 import * as leases from '../../../src/wire/unary/leases.ts'
 import * as reads from '../../../src/wire/unary/reads.ts'

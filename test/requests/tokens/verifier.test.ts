@@ -21,8 +21,8 @@ import { Level } from '../../../src/kv/feature-level.ts'
 import type { HeldLease } from '../../../src/kv/types.ts'
 import { Callers } from '../../../src/requests/callers.ts'
 import { MAX_BAD_SIGNATURES } from '../../../src/requests/tokens/verifier.ts'
-import { type AccessTable, NO_CHANGE } from '../../../src/wire/access-control.ts'
-import type { Revocation, TokenChange } from '../../../src/wire/token-table.ts'
+import { type AccessTable, NO_CHANGE } from '../../../src/wire/access/access-control.ts'
+import type { Revocation, TokenChange } from '../../../src/wire/access/token-table.ts'
 import {
   isTokenLease,
   MAX_TOKEN_TTL_MS,
@@ -32,7 +32,7 @@ import {
   signingKeyOf,
   type TokenClaims,
   type TokenOrigin,
-} from '../../../src/wire/token.ts'
+} from '../../../src/wire/access/token.ts'
 import { forgedToken, macWith } from '../../support/forged-token.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 

@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
-import type { SetArchiveRequest } from '../../../../src/wire/archive.ts'
-import type { ArchiveSettings } from '../../../../src/wire/archive-and-standby.ts'
+import type { SetArchiveRequest } from '../../../../src/wire/recovery/archive.ts'
+import type { ArchiveSettings } from '../../../../src/wire/recovery/archive-and-standby.ts'
 import { identityOf, recipientOf, recipientsIn } from '../cipher.ts'
 import { LOCATION, type Target } from '../target.ts'
 import type { Step, ClusterView, RecoveryView } from '../views.ts'

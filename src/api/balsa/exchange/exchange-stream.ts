@@ -1,5 +1,5 @@
 import type { Caller, IncomingListener, IncomingStream } from '../../../rpc/message-stream.ts'
-import { decodeClientFrame, encodeServerHello, type ClientHello } from '../../../wire/frames.ts'
+import { decodeClientFrame, encodeServerHello, type ClientHello } from '../../../wire/exchange/frames.ts'
 import { StreamGate } from '../../../requests/rate-limits/stream-gate.ts'
 import { LeaderRelay } from './leader-relay.ts'
 import { Priority } from '../../../scheduler.ts'

@@ -1,5 +1,5 @@
 import type { Caller, IncomingListener, IncomingStream } from '../../../rpc/message-stream.ts'
-import type { ClientRequest } from '../../../wire/frames.ts'
+import type { ClientRequest } from '../../../wire/exchange/frames.ts'
 import type { ExchangeHost } from './host.ts'
 import { FrameResponder } from './frame-responder.ts'
 import { submit } from './submit.ts'

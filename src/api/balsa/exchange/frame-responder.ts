@@ -1,15 +1,15 @@
 import type { IncomingStream } from '../../../rpc/message-stream.ts'
 import { status } from '../../../rpc/status.ts'
-import { invalid, type ErrorDetail } from '../../../wire/error-detail.ts'
-import type { Holding } from '../../../wire/fast-writes.ts'
+import { invalid, type ErrorDetail } from '../../../wire/errors/error-detail.ts'
+import type { Holding } from '../../../wire/exchange/fast-writes.ts'
 import {
   decodeClientFrame,
   encodeApplied,
   ServerFrameWriter,
   type ClientFrame,
-} from '../../../wire/frames.ts'
-import { WireError } from '../../../wire/protobuf.ts'
-import { RESPONSE_OVERHEAD_BYTES, type ReadResponse, readResultSize } from '../../../wire/reads.ts'
+} from '../../../wire/exchange/frames.ts'
+import { WireError } from '../../../wire/encoding/protobuf.ts'
+import { RESPONSE_OVERHEAD_BYTES, type ReadResponse, readResultSize } from '../../../wire/keys/reads.ts'
 import type { CommandResult } from '../../../wire/types.ts'
 import type { Pacing, Request, Responder } from '../../../requests/request.ts'
 import type { ExchangeHost } from './host.ts'

@@ -15,8 +15,8 @@ import {
   encodeClientFrame,
   encodeClientHello,
   encodeServerHello,
-} from '../../../wire/frames.ts'
-import { WireError } from '../../../wire/protobuf.ts'
+} from '../../../wire/exchange/frames.ts'
+import { WireError } from '../../../wire/encoding/protobuf.ts'
 import { exchangeMethod } from '../../../wire/services.ts'
 import { callerHeaders } from '../../../rpc/caller-headers.ts'
 import type { ClientAccount } from '../../../rpc/client-accounts.ts'

@@ -1,4 +1,4 @@
-import { assertRoom, Reader } from '../../../wire/protobuf.ts'
+import { assertRoom, Reader } from '../../../wire/encoding/protobuf.ts'
 
 /** The maximum number of requests from a client frame that are decoded and submitted in one step. */
 export const REQUESTS_PER_SLICE = 256

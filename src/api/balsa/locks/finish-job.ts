@@ -1,13 +1,19 @@
 import { timeOfDay } from '../../../clock.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
-import { detailsIn, failureNotes, foreignRecord, type JobDetails, tokenIn } from '../../../wire/job-record.ts'
+import {
+  detailsIn,
+  failureNotes,
+  foreignRecord,
+  type JobDetails,
+  tokenIn,
+} from '../../../coordination/job-record.ts'
 import {
   existingRecordIn,
   failureTransaction,
   type FinalDetails,
   heldIn,
   recordTransaction,
-} from '../../../wire/job-transactions.ts'
+} from '../../../coordination/job-transactions.ts'
 import {
   type Branch,
   getStep,
@@ -15,9 +21,9 @@ import {
   isHeld,
   only,
   releaseTransaction,
-} from '../../../wire/lock-transactions.ts'
-import { WireError } from '../../../wire/protobuf.ts'
-import { WHOLE_RANGE } from '../../../wire/range.ts'
+} from '../../../coordination/lock-transactions.ts'
+import { WireError } from '../../../wire/encoding/protobuf.ts'
+import { WHOLE_RANGE } from '../../../wire/keys/range.ts'
 import type { Step, Transaction } from '../../../wire/types.ts'
 import {
   type FinishJobRequest,

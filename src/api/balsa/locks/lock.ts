@@ -1,6 +1,6 @@
 import type { Caller } from '../../../rpc/message-stream.ts'
-import { refusal, refusalFor } from '../../../wire/error-detail.ts'
-import { MAX_PERMITS, permitsIn, permitsMismatch, permitsValue } from '../../../wire/lock-queue.ts'
+import { refusal, refusalFor } from '../../../wire/errors/error-detail.ts'
+import { MAX_PERMITS, permitsIn, permitsMismatch, permitsValue } from '../../../coordination/lock-queue.ts'
 import {
   deleteStep,
   hasLease,
@@ -8,7 +8,7 @@ import {
   isWaiterEntry,
   waiterKey,
   whileHeld,
-} from '../../../wire/lock-transactions.ts'
+} from '../../../coordination/lock-transactions.ts'
 import type { LockRequest, LockResponse, UnlockRequest, UnlockResponse } from '../../../wire/unary/locks.ts'
 import type { BlockingCaller } from '../../queue/blocking-caller.ts'
 import { KeyQueue, type QueueRules } from '../../queue/key-queue.ts'

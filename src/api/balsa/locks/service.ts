@@ -3,7 +3,7 @@ import type { UnaryRoute } from '../../../requests/interceptors.ts'
 import { grpcError, internalStatus } from '../../../rpc/grpc-errors.ts'
 import type { CallStatus } from '../../../rpc/trailers.ts'
 import type { UnaryCall } from '../../../rpc/unary-call.ts'
-import { WireError } from '../../../wire/protobuf.ts'
+import { WireError } from '../../../wire/encoding/protobuf.ts'
 import {
   finishJobMethod,
   lockMethod,

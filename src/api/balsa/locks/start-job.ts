@@ -1,13 +1,19 @@
 import { timeOfDay } from '../../../clock.ts'
 import { CANCELED } from '../../../requests/call-guard.ts'
-import { detailsIn, foreignRecord, nextDetails, ownerOfDetails, tokenIn } from '../../../wire/job-record.ts'
+import {
+  detailsIn,
+  foreignRecord,
+  nextDetails,
+  ownerOfDetails,
+  tokenIn,
+} from '../../../coordination/job-record.ts'
 import {
   detailsEntryIn,
   hasNoRecord,
   JOB_LOCK_VALUE,
   STARTED_LOCK_VALUE,
   startTransaction,
-} from '../../../wire/job-transactions.ts'
+} from '../../../coordination/job-transactions.ts'
 import {
   deleteStep,
   entryIn,
@@ -18,8 +24,8 @@ import {
   isHeld,
   putStep,
   whileHeld,
-} from '../../../wire/lock-transactions.ts'
-import { NO_BYTES } from '../../../wire/protobuf.ts'
+} from '../../../coordination/lock-transactions.ts'
+import { NO_BYTES } from '../../../wire/encoding/protobuf.ts'
 import type { KeyEntry, Step, Transaction } from '../../../wire/types.ts'
 import { jobHandle, type StartJobRequest, type StartJobResponse } from '../../../wire/unary/locks.ts'
 import type { BlockingCaller } from '../../queue/blocking-caller.ts'

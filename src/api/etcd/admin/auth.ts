@@ -2,14 +2,14 @@ import type { Callers } from '../../../requests/callers.ts'
 import { Level } from '../../../kv/feature-level.ts'
 import { ADMIN_ONLY, ANY_USER } from '../../../kv/access/permissions.ts'
 import { ROOT } from '../../../kv/access/access-control.ts'
-import { NO_BYTES } from '../../../wire/protobuf.ts'
+import { NO_BYTES } from '../../../wire/encoding/protobuf.ts'
 import {
   type Permission,
   type AccessChange,
   type AccessTable,
   NO_CHANGE,
-} from '../../../wire/access-control.ts'
-import { RENEWABLE_TOKEN_TTL_MS } from '../../../wire/token.ts'
+} from '../../../wire/access/access-control.ts'
+import { RENEWABLE_TOKEN_TTL_MS } from '../../../wire/access/token.ts'
 import { errors } from '../errors.ts'
 import { hasCredentials } from '../store.ts'
 import type { EtcdRange } from '../messages.ts'

@@ -1,5 +1,5 @@
 import { ADMIN_ONLY } from '../../../kv/access/permissions.ts'
-import type { MemberAction, MemberChangeRequest, MemberStatus } from '../../../wire/members.ts'
+import type { MemberAction, MemberChangeRequest, MemberStatus } from '../../../wire/admin/members.ts'
 import { errors } from '../errors.ts'
 import { memberIdOf, type EtcdNode } from '../node.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'

@@ -1,6 +1,6 @@
 import { Level } from '../../../kv/feature-level.ts'
-import { Writer } from '../../../wire/protobuf.ts'
-import { stepResultsOf } from '../../../wire/transaction.ts'
+import { Writer } from '../../../wire/encoding/protobuf.ts'
+import { stepResultsOf } from '../../../wire/keys/transaction.ts'
 import {
   writeKeyValue,
   type DeleteRangeRequest,

@@ -1,4 +1,4 @@
-import { stepResultsOf } from '../../../wire/transaction.ts'
+import { stepResultsOf } from '../../../wire/keys/transaction.ts'
 import type { KeyEntry, Transaction } from '../../../wire/types.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
 import { errors } from '../errors.ts'

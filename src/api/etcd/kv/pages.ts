@@ -1,5 +1,5 @@
-import { keyAfter, type RangeQuery } from '../../../wire/range.ts'
-import type { EncodedEntries, ReadResponse } from '../../../wire/reads.ts'
+import { keyAfter, type RangeQuery } from '../../../wire/keys/range.ts'
+import type { EncodedEntries, ReadResponse } from '../../../wire/keys/reads.ts'
 import type { KeyEntry } from '../../../wire/types.ts'
 import type { ReadJob } from '../read-job.ts'
 import type { RangeRead } from './ranges.ts'

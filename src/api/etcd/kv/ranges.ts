@@ -1,6 +1,6 @@
-import { keyAfter, type KeyRange, type RangeQuery } from '../../../wire/range.ts'
+import { keyAfter, type KeyRange, type RangeQuery } from '../../../wire/keys/range.ts'
 import type { KeyEntry } from '../../../wire/types.ts'
-import { NO_BYTES } from '../../../wire/protobuf.ts'
+import { NO_BYTES } from '../../../wire/encoding/protobuf.ts'
 import { errors } from '../errors.ts'
 import type { EtcdRange, RangeRequest } from '../messages.ts'
 import type { Part } from '../read-job.ts'

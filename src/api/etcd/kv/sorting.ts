@@ -1,5 +1,5 @@
-import { Reader } from '../../../wire/protobuf.ts'
-import { keyAfter, WHOLE_RANGE } from '../../../wire/range.ts'
+import { Reader } from '../../../wire/encoding/protobuf.ts'
+import { keyAfter, WHOLE_RANGE } from '../../../wire/keys/range.ts'
 import type { Part, ReadJob } from '../read-job.ts'
 import { type Cursor, cursorAt, DECODED_PAGE_BYTES, readPages } from './pages.ts'
 import { isCounted, type RangeParts, type RangePlan } from './ranges.ts'

@@ -1,5 +1,5 @@
 import type { Comparison, Condition, ConditionSubject, Step, Transaction } from '../../../wire/types.ts'
-import { transactionProblem } from '../../../wire/transaction.ts'
+import { transactionProblem } from '../../../wire/keys/transaction.ts'
 import type { Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest } from '../messages.ts'
 import { errors } from '../errors.ts'
 import { leaseIdForPut } from '../lease.ts'

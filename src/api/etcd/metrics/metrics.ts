@@ -5,8 +5,8 @@ import type { NodeId } from '../../../raft/types.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import { status } from '../../../rpc/status.ts'
 import type { PeerChannels } from '../../../requests/peer-channels.ts'
-import { encodePeerFrame, sizeHint } from '../../../wire/message.ts'
-import { NO_BYTES } from '../../../wire/protobuf.ts'
+import { encodePeerFrame, sizeHint } from '../../../wire/peers/message.ts'
+import { NO_BYTES } from '../../../wire/encoding/protobuf.ts'
 import { Buckets, EtcdCallMeter } from './call-meter.ts'
 import {
   type HistogramMetric,

@@ -1,6 +1,6 @@
 import { CompactedError, DamagedDataError, InvalidArgumentError } from '../../../errors.ts'
 import { Lineage } from '../../../kv/history/lineage.ts'
-import type { RevisionRecord } from '../../../wire/revision-record.ts'
+import type { RevisionRecord } from '../../../wire/recovery/revision-record.ts'
 import type { Archive } from '../archive.ts'
 import { type Base, type Catalog, catalogOf, reachOf, type Span, spansOf } from '../catalog.ts'
 

@@ -3,13 +3,13 @@ import { waitAtMost, type Clock, timeOfDay, sleep } from '../../../clock.ts'
 import { DamagedDataError, UnavailableError } from '../../../errors.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import type { Cipher } from '../../encryption.ts'
-import type { ArchiveStatus } from '../../../wire/archive.ts'
+import type { ArchiveStatus } from '../../../wire/recovery/archive.ts'
 import {
   type ArchiveSettings,
   type ArchiveAndStandby,
   newArchiveDirName,
-} from '../../../wire/archive-and-standby.ts'
-import type { RevisionRecord } from '../../../wire/revision-record.ts'
+} from '../../../wire/recovery/archive-and-standby.ts'
+import type { RevisionRecord } from '../../../wire/recovery/revision-record.ts'
 import { Archive } from '../archive.ts'
 import { type Catalog, spansOf } from '../catalog.ts'
 import type { Compression } from '../compression.ts'

@@ -1,6 +1,6 @@
 import { encodeBackup } from '../../content.ts'
 import type { StateSnapshot } from '../../../storage/snapshot/snapshot.ts'
-import type { BackupHead } from '../../../wire/cluster.ts'
+import type { BackupHead } from '../../../wire/admin/cluster.ts'
 import type { Archive } from '../archive.ts'
 
 /** The node that writes a base. */

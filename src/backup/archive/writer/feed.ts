@@ -8,9 +8,9 @@ import {
   type RevisionRecord,
   revisionRecord,
   type StoreEvent,
-} from '../../../wire/revision-record.ts'
+} from '../../../wire/recovery/revision-record.ts'
 import type { Journal } from './journal.ts'
-import { isApproximate, spanOf, STAMP_VALID_MS, type TimeSpan } from '../../../wire/times.ts'
+import { isApproximate, spanOf, STAMP_VALID_MS, type TimeSpan } from '../../../wire/keys/times.ts'
 
 /** The maximum amount of history or events to read at a time. */
 const BATCH_BYTES = 256 * 1024

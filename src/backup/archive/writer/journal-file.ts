@@ -12,9 +12,9 @@ import {
   string,
   uint,
   unlessZero,
-} from '../../../wire/codec.ts'
-import { leaseId } from '../../../wire/leases.ts'
-import { noItemLimit, recordedLease, type RevisionRecord } from '../../../wire/revision-record.ts'
+} from '../../../wire/encoding/codec.ts'
+import { leaseId } from '../../../wire/keys/leases.ts'
+import { noItemLimit, recordedLease, type RevisionRecord } from '../../../wire/recovery/revision-record.ts'
 
 /**
  * Metadata for one log entry, or for consecutive entries that share it. Includes leases and permissions only below

@@ -1,6 +1,6 @@
 import { DamagedDataError } from '../../../errors.ts'
 import type { StateMachine } from '../../../kv/types.ts'
-import type { ArchiveSettings } from '../../../wire/archive-and-standby.ts'
+import type { ArchiveSettings } from '../../../wire/recovery/archive-and-standby.ts'
 import type { Archive } from '../archive.ts'
 import { identityHash } from '../base-format.ts'
 import type { Base, Catalog } from '../catalog.ts'

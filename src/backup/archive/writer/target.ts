@@ -1,8 +1,8 @@
 import { isAbsolute, resolve, sep } from 'node:path'
 import { waitAtMost, timeOfDay } from '../../../clock.ts'
 import { diagnosisOf, InvalidArgumentError, UnavailableError } from '../../../errors.ts'
-import type { ArchiveStatus } from '../../../wire/archive.ts'
-import { type ArchiveSettings, newArchiveDirName } from '../../../wire/archive-and-standby.ts'
+import type { ArchiveStatus } from '../../../wire/recovery/archive.ts'
+import { type ArchiveSettings, newArchiveDirName } from '../../../wire/recovery/archive-and-standby.ts'
 import type { ObjectStore } from '../stores/object-store.ts'
 import type { ArchiverDeps } from './archiver.ts'
 

@@ -1,6 +1,10 @@
 import type { Command } from 'commander'
-import type { AccessControl, AccessControlChange, RolePermission } from '../../../client/access-control.ts'
-import type { Range } from '../../../client/scan.ts'
+import type {
+  AccessControl,
+  AccessControlChange,
+  RolePermission,
+} from '../../../client/access/access-control.ts'
+import type { Range } from '../../../client/keys/scan.ts'
 import { PermissionDeniedError } from '../../../errors.ts'
 import { type CliContext, type Invocation, write } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'

@@ -5,7 +5,7 @@ import {
   type IssuerChange,
   type IssuerInfo,
   bindingWarning,
-} from '../../../client/issuers.ts'
+} from '../../../client/access/issuers.ts'
 import { systemClock } from '../../../clock.ts'
 import type { Invocation, CliContext } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
@@ -14,7 +14,7 @@ import { warn } from '../../mistakes.ts'
 import { formatTable } from '../../output/columns.ts'
 import { createColors } from '../../output/terminal.ts'
 import { type Call, printResult, printTable, withClient } from '../../with-client.ts'
-import { explainToken, type TokenReport } from '../../../client/operator-call.ts'
+import { explainToken, type TokenReport } from '../../../client/admin/operator-call.ts'
 import { escapeField } from '../../output/escape.ts'
 
 type Rule = IssuerBinding['claims'][number]

@@ -5,7 +5,7 @@ import {
   type QuotaUsage,
   setLimit,
   usageRatio,
-} from '../../../client/operator-call.ts'
+} from '../../../client/admin/operator-call.ts'
 import { parseBytes } from '../../../config/setting-kinds.ts'
 import { formatBytes } from '../../../format.ts'
 import type { Invocation } from '../../context.ts'

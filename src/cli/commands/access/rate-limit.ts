@@ -1,6 +1,6 @@
 import { isIP, SocketAddress } from 'node:net'
 import type { Command } from 'commander'
-import { DEFAULT_SUBJECT, listLimits, type RateLimit, setLimit } from '../../../client/operator-call.ts'
+import { DEFAULT_SUBJECT, listLimits, type RateLimit, setLimit } from '../../../client/admin/operator-call.ts'
 import { parseBytes } from '../../../config/setting-kinds.ts'
 import { formatBytes, formatCount } from '../../../format.ts'
 import type { Invocation } from '../../context.ts'
@@ -10,7 +10,7 @@ import { integerParser, withOptionErrors } from '../../input/option-values.ts'
 import { createColors, type Cell } from '../../output/terminal.ts'
 import { printResult, printTable, withClient, type Call } from '../../with-client.ts'
 import { warn } from '../../mistakes.ts'
-import type { AccessControl } from '../../../client/access-control.ts'
+import type { AccessControl } from '../../../client/access/access-control.ts'
 import { formatTable } from '../../output/columns.ts'
 
 const SUBJECT_HELP = "user name, IP address if access control is off, or '*' for each of the others"

@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
 import { type Command, Option } from 'commander'
-import { type ArchiveStatus, setArchive } from '../../../client/operator-call.ts'
+import { type ArchiveStatus, setArchive } from '../../../client/admin/operator-call.ts'
 import { UnavailableError } from '../../../errors.ts'
 import { formatDuration } from '../../../format.ts'
 import { archiveOf, isArchiveFailing } from '../../../health/progress.ts'
@@ -24,7 +24,7 @@ import {
 } from '../../with-client.ts'
 import { addArchiveReadCommands } from './archive-read.ts'
 import { checkName } from '../../mistakes.ts'
-import { levelHeldError } from '../../../client/refusals.ts'
+import { levelHeldError } from '../../../client/network/refusals.ts'
 
 /**
  * Default timeout in milliseconds. Longer than the leader's own timeout for an unresponsive target, so that the

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { type Command, Option } from 'commander'
-import type { BackupStream } from '../../../client/backup.ts'
+import type { BackupStream } from '../../../client/admin/backup.ts'
 import { systemClock } from '../../../clock.ts'
 import { DamagedError } from '../../../errors.ts'
 import type { BackupSummary } from '../../../backup/content.ts'

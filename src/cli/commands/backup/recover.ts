@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { type Command, Option } from 'commander'
-import { hashPassword } from '../../../client/access-control.ts'
+import { hashPassword } from '../../../client/access/access-control.ts'
 import { systemClock } from '../../../clock.ts'
 import { DamagedError } from '../../../errors.ts'
 import type { DirectoryIdentity } from '../../../storage/identity.ts'

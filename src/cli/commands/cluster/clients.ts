@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import { fetchClientsReport, killClient } from '../../../client/client-report.ts'
+import { fetchClientsReport, killClient } from '../../../client/admin/client-report.ts'
 import {
   CLIENT_ORDERS,
   type ClientOrder,

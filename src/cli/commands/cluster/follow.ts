@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { callFollow } from '../../../client/operator-call.ts'
+import { callFollow } from '../../../client/admin/operator-call.ts'
 import { UnavailableError } from '../../../errors.ts'
 import { followStatusOf } from '../../../health/progress.ts'
 import { describeStandby, summaryOf } from '../../../health/summaries.ts'

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
-import type { ChangeOptions, Member, MemberChange } from '../../../client/members.ts'
+import type { ChangeOptions, Member, MemberChange } from '../../../client/admin/members.ts'
 import { UnavailableError } from '../../../errors.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode, UnfinishedError } from '../../failure.ts'

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { ClusterStatus, NodeStatus } from '../../../client/status.ts'
+import type { ClusterStatus, NodeStatus } from '../../../client/admin/status.ts'
 import { formatBytes } from '../../../format.ts'
 import { remedyOf } from '../../../health/conditions.ts'
 import { isRunning } from '../../../health/missing-status.ts'

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
-import { levelHeldError } from '../../../client/refusals.ts'
-import { type RevisionAtTime, TIMES_LEVEL } from '../../../client/times.ts'
+import { levelHeldError } from '../../../client/network/refusals.ts'
+import { type RevisionAtTime, TIMES_LEVEL } from '../../../client/keys/times.ts'
 import { CompactedError } from '../../../errors.ts'
 import { callOptions } from '../../global-options.ts'
 import { parseRevision } from '../../input/option-values.ts'

@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import type { CasResult, Entry } from '../../../client/results.ts'
+import type { CasResult, Entry } from '../../../client/calls/results.ts'
 import type { CliContext, Invocation } from '../../context.ts'
 import { durationOption, MAX_TTL_DAYS, parseRevision } from '../../input/option-values.ts'
 import { OperandOption, TextArgument } from '../../command-line.ts'

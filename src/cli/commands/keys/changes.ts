@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
-import type { Change } from '../../../client/results.ts'
-import type { RevisionAtTime } from '../../../client/times.ts'
+import type { Change } from '../../../client/calls/results.ts'
+import type { RevisionAtTime } from '../../../client/keys/times.ts'
 import { CompactedError } from '../../../errors.ts'
 import { type Invocation, print, write } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'

@@ -6,7 +6,7 @@ import { callOptions } from '../../global-options.ts'
 import { addNotationOptions, decode, display, type NotationFlags, notationOf } from '../../input/values.ts'
 import { printExitReason, printResult, suggestPrefix, withClient, type Call } from '../../with-client.ts'
 import { showProgress } from '../../output/progress.ts'
-import type { BatchProgress } from '../../../client/batches.ts'
+import type { BatchProgress } from '../../../client/keys/batches.ts'
 import { formatCount } from '../../../format.ts'
 
 /**

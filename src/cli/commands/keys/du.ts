@@ -6,7 +6,7 @@ import {
   type Usage,
   usageRatio,
   type UsageReport,
-} from '../../../client/inspection.ts'
+} from '../../../client/admin/inspection.ts'
 import { formatBytes, formatCount } from '../../../format.ts'
 import { fitColumns } from '../../output/columns.ts'
 import type { Invocation } from '../../context.ts'

@@ -6,7 +6,7 @@ import { callOptions } from '../../global-options.ts'
 import { showProgress } from '../../output/progress.ts'
 import { ExportRecords, KEEP_TTL_HELP } from '../../output/export-records.ts'
 import { withClient, type Call } from '../../with-client.ts'
-import type { ReadOptions } from '../../../client/arguments.ts'
+import type { ReadOptions } from '../../../client/calls/arguments.ts'
 import { addAsOfOptions, asOf, type AsOfFlags } from './as-of.ts'
 import { inBatches, type KeepTtlFlag, liveLeases } from './lifetimes.ts'
 

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander'
-import type { LeaseInfo } from '../../../client/lease-admin.ts'
-import type { Entry } from '../../../client/results.ts'
-import { OPTIONAL_TIMES } from '../../../client/times.ts'
+import type { LeaseInfo } from '../../../client/leases/lease-admin.ts'
+import type { Entry } from '../../../client/calls/results.ts'
+import { OPTIONAL_TIMES } from '../../../client/keys/times.ts'
 import { BalsaError } from '../../../errors.ts'
 import { type Invocation, print } from '../../context.ts'
 import { parseCount } from '../../input/option-values.ts'
@@ -21,7 +21,7 @@ import {
   formatTimeLeft,
 } from '../../input/values.ts'
 import { type Call, printExitReason, suggestPrefix, withClient } from '../../with-client.ts'
-import type { ReadOptions } from '../../../client/arguments.ts'
+import type { ReadOptions } from '../../../client/calls/arguments.ts'
 import {
   formatRevision,
   formatRevisionTime,

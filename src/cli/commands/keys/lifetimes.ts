@@ -1,8 +1,8 @@
 // A key's lifetime is its lease, and a write without one makes the key permanent.
-import type { LeaseInfo } from '../../../client/lease-admin.ts'
-import { HAS_NO_RATE_LIMITS } from '../../../client/rate-limit-probe.ts'
-import type { Entry } from '../../../client/results.ts'
-import { keyAfter, keyString } from '../../../client/scan.ts'
+import type { LeaseInfo } from '../../../client/leases/lease-admin.ts'
+import { HAS_NO_RATE_LIMITS } from '../../../client/network/rate-limit-probe.ts'
+import type { Entry } from '../../../client/calls/results.ts'
+import { keyAfter, keyString } from '../../../client/keys/scan.ts'
 import { BalsaError, InvalidArgumentError, PermissionDeniedError, TimeoutError } from '../../../errors.ts'
 import { callOptions } from '../../global-options.ts'
 import type { Call } from '../../with-client.ts'

@@ -1,4 +1,9 @@
-import { type Contender, type HeldLock, InspectionClient, withTidyValue } from '../../../client/inspection.ts'
+import {
+  type Contender,
+  type HeldLock,
+  InspectionClient,
+  withTidyValue,
+} from '../../../client/admin/inspection.ts'
 import { formatCount } from '../../../format.ts'
 import { fitColumns, type FittedColumn } from '../../output/columns.ts'
 import { ExitCode } from '../../failure.ts'

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import type { TransactionBody } from '../../../client/transaction.ts'
+import type { TransactionBody } from '../../../client/keys/transaction.ts'
 import { parseJson } from '../../../json.ts'
 import { TextError } from '../../../text.ts'
 import type { Invocation } from '../../context.ts'

@@ -1,5 +1,5 @@
-import type { Entry } from '../../../client/results.ts'
-import type { Operation } from '../../../client/transaction.ts'
+import type { Entry } from '../../../client/calls/results.ts'
+import type { Operation } from '../../../client/keys/transaction.ts'
 import { InvalidArgumentError } from '../../../errors.ts'
 import { MIB } from '../../../units.ts'
 import { print } from '../../context.ts'

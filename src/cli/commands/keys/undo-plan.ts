@@ -1,4 +1,4 @@
-import type { Change, Entry } from '../../../client/results.ts'
+import type { Change, Entry } from '../../../client/calls/results.ts'
 import { jsonEntry, jsonKey, type Notation } from '../../input/values.ts'
 
 /** The net effect of all changes to one key. */

@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import type { Change } from '../../../client/results.ts'
+import type { Change } from '../../../client/calls/results.ts'
 import { type CliContext, type Invocation, print, write } from '../../context.ts'
 import { parseRevision } from '../../input/option-values.ts'
 import { type Destination, escapeField } from '../../output/escape.ts'

@@ -6,7 +6,7 @@ import type { ChaosResult } from '../../../tools/chaos/result.ts'
 import type { Scenario } from '../../../tools/chaos/scenario.ts'
 import type { Step } from '../../../tools/chaos/steps.ts'
 import { type ChaosTarget, FAULT_KINDS, type FaultKind } from '../../../tools/chaos/target.ts'
-import { dialTls, type TlsOptions } from '../../../client/credentials.ts'
+import { dialTls, type TlsOptions } from '../../../client/access/credentials.ts'
 import { ClusterCertificates } from '../../cluster/certificates.ts'
 import { writeRaw, write, type CliContext, type Invocation } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
@@ -150,7 +150,7 @@ async function openTarget(
   const { LocalTarget, openComposeTarget } = await loadChaos()
   if (files !== undefined) return openComposeTarget({ files, ...(project === undefined ? {} : { project }) })
   if (project !== undefined) throw new UsageError("--project requires --compose with the project's files")
-  const { grpcConnector } = await import('../../../client/grpc-connector.ts')
+  const { grpcConnector } = await import('../../../client/network/grpc-connector.ts')
   const connector = grpcConnector(tls && dialTls(tls))
   return LocalTarget.open(dir, (...args) => connector.status(...args))
 }

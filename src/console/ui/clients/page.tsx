@@ -1,6 +1,6 @@
 import { useRef, useState } from 'preact/hooks'
 import { formatBytes, formatCount, formatDuration } from '../../../format.ts'
-import type { ClientInfo } from '../../../wire/clients.ts'
+import type { ClientInfo } from '../../../wire/admin/clients.ts'
 import { type ClientColumn, type ClientsQuery, LOAD_COLUMNS } from '../../clients/types.ts'
 import { call } from '../calls.ts'
 import { ErrorNotice } from '../components.tsx'

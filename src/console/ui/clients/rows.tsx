@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks'
 import { formatCount } from '../../../format.ts'
-import type { ClientInfo } from '../../../wire/clients.ts'
+import type { ClientInfo } from '../../../wire/admin/clients.ts'
 import type { ClientRow } from '../../clients/types.ts'
 import { Untrusted } from '../table.tsx'
 

@@ -1,6 +1,6 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
 import { formatCount, formatDuration } from '../../../format.ts'
-import { JOB_STATES, type JobInfo } from '../../../wire/job-record.ts'
+import { JOB_STATES, type JobInfo } from '../../../coordination/job-record.ts'
 import { ErrorNotice } from '../components.tsx'
 import { bytesOf, unescapeKey } from '../keys/bytes.ts'
 import { pluralize } from '../keys/labels.ts'

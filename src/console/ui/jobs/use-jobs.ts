@@ -1,5 +1,5 @@
 import { useEffect, useState } from 'preact/hooks'
-import { type JobInfo, latestJobs } from '../../../wire/job-record.ts'
+import { type JobInfo, latestJobs } from '../../../coordination/job-record.ts'
 import type { JobBatch } from '../../jobs/types.ts'
 import type { Bytes } from '../../keys/types.ts'
 import { call } from '../calls.ts'

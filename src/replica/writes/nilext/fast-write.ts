@@ -1,4 +1,4 @@
-import { fastKeys } from '../../../wire/fast-writes.ts'
+import { fastKeys } from '../../../wire/exchange/fast-writes.ts'
 import type { Command } from '../../../wire/types.ts'
 
 /**

@@ -1,6 +1,6 @@
 import { type LogEntry, type Term, EntryKind } from '../../../raft/types.ts'
-import { decodeCommand, readIdentity } from '../../../wire/command.ts'
-import type { HeldChanges, HeldRecord } from '../../../wire/fast-writes.ts'
+import { decodeCommand, readIdentity } from '../../../wire/log/command.ts'
+import type { HeldChanges, HeldRecord } from '../../../wire/exchange/fast-writes.ts'
 import { type FastWrite, fastWriteOf } from './fast-write.ts'
 
 /** The maximum number and total size of the writes that a node holds. A vote has to carry all of them. */

@@ -1,7 +1,7 @@
 import { EntryKind, type Proposal } from '../../../raft/types.ts'
-import { readIdentity } from '../../../wire/command.ts'
-import { keyString } from '../../../wire/transaction.ts'
-import { encodeRecovery } from '../../../wire/fast-writes.ts'
+import { readIdentity } from '../../../wire/log/command.ts'
+import { keyString } from '../../../wire/keys/transaction.ts'
+import { encodeRecovery } from '../../../wire/exchange/fast-writes.ts'
 import { majorityOf } from '../../../raft/voting/quorum.ts'
 
 /**

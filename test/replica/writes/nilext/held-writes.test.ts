@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { HeldWrites } from '../../../../src/replica/writes/nilext/held-writes.ts'
-import type { HeldRecord } from '../../../../src/wire/fast-writes.ts'
+import type { HeldRecord } from '../../../../src/wire/exchange/fast-writes.ts'
 import { entryOf, fastPut } from './support.ts'
 
 const [a, b, c] = [fastPut(7, 1, 'a'), fastPut(7, 2, 'b'), fastPut(7, 3, 'c')]

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { firstEntry } from '../../../../src/replica/writes/nilext/recovery.ts'
 import { EntryKind } from '../../../../src/raft/types.ts'
-import { decodeRecovery } from '../../../../src/wire/fast-writes.ts'
+import { decodeRecovery } from '../../../../src/wire/exchange/fast-writes.ts'
 import { fastPut } from './support.ts'
 
 const [a, b, c] = [fastPut(7, 1, 'a').data, fastPut(7, 2, 'b').data, fastPut(7, 3, 'c').data]

@@ -1,6 +1,6 @@
 import { fastWriteOf, type FastWrite } from '../../../../src/replica/writes/nilext/fast-write.ts'
 import { EntryKind, type LogEntry, type LogIndex, type Term } from '../../../../src/raft/types.ts'
-import { encodeCommand } from '../../../../src/wire/command.ts'
+import { encodeCommand } from '../../../../src/wire/log/command.ts'
 
 /** A fast put of `key`, as its client sends it. */
 export function fastPut(session: number, sequence: number, key: string, value = 'v'): FastWrite {

@@ -1,0 +1,134 @@
+import { type BalsaError, PermissionDeniedError, UnauthenticatedError } from '../../errors.ts'
+import { type CallOptions, checkOptions, checkTimeout, signalOf } from '../calls/arguments.ts'
+import { callCluster, callRuntime, isNodeUnavailable } from '../network/cluster-call.ts'
+import { MAX_BALANCED_ATTEMPTS } from '../dispatch/addresses.ts'
+import { promiseOf } from '../calls/promise.ts'
+import {
+  type AccessControl,
+  type AccessControlChange,
+  toWireChange,
+  toAccessControl,
+} from '../access/access-control.ts'
+import { type ChangeOptions, changeRequest, type Member, type MemberChange } from './members.ts'
+import type { IssuerChange } from '../access/issuers.ts'
+import type { ClientDeps } from '../deps.ts'
+import { type TokenChange, toTokenStatus } from '../access/tokens.ts'
+
+const ACCESS_CONTROL_OPTIONS = new Set(['own', 'tokens', 'timeoutMs', 'signal'])
+
+/** A dummy key for reads whose only purpose is to find the leader. */
+const PROBE_KEY = Buffer.from('\0')
+
+export function writeAccessControl(
+  deps: ClientDeps,
+  method: string,
+  change: AccessControlChange | IssuerChange | TokenChange,
+  options: CallOptions | undefined,
+): Promise<void> {
+  const { namespace, requests } = deps
+  return promiseOf(method, undefined, (resolve, reject) => {
+    toWireChange(change, namespace)
+      .then((wireChange) => {
+        requests.write({ type: 'rights', ...wireChange }, options, () => resolve(), reject)
+      })
+      .catch(reject)
+  })
+}
+
+export function readAccessControl(
+  deps: ClientDeps,
+  method: string,
+  options:
+    (CallOptions & { readonly own?: boolean | undefined; readonly tokens?: boolean | undefined }) | undefined,
+): Promise<AccessControl> {
+  const { requests, timeoutMs: defaultMs } = deps
+  return promiseOf(method, undefined, (resolve, reject) => {
+    const { own, tokens, timeoutMs } = checkOptions(options, ACCESS_CONTROL_OPTIONS) ?? {}
+    requests.queryAccessControl(
+      own,
+      checkTimeout(timeoutMs ?? defaultMs),
+      (table) =>
+        resolve({
+          ...toAccessControl(table),
+          ...(tokens && !own && { tokens: toTokenStatus(table.tokens) }),
+        }),
+      reject,
+      signalOf(options),
+    )
+  })
+}
+
+export function callMembers(
+  deps: ClientDeps,
+  name: string,
+  changes: readonly MemberChange[],
+  options: ChangeOptions | undefined,
+  knownOptions: ReadonlySet<string>,
+): Promise<readonly Member[]> {
+  return promiseOf(name, undefined, (resolve, reject) => {
+    const { force = false } = checkOptions(options, knownOptions) ?? {}
+    const request = changeRequest(changes, force)
+    const { connector } = deps.runtime
+    callNode(deps, name, changes.length > 0 ? 'write' : 'read', options, (endpoint, remainingMs, signal) =>
+      connector.askMembers(endpoint, request, remainingMs, signal),
+    ).then(({ members }) => resolve(members), reject)
+  })
+}
+
+/** Makes a unary call at the leader's endpoint. If that is a load balancer, it may pass the call to an impaired node. */
+export function callNode<Result>(
+  deps: ClientDeps,
+  name: string,
+  kind: 'read' | 'write',
+  options: CallOptions | undefined,
+  send: (endpoint: string, remainingMs: number, signal: AbortSignal | undefined) => Promise<Result>,
+): Promise<Result> {
+  const { connector, anonymous = connector, clock } = deps.runtime
+  const isWrite = kind === 'write'
+  const signal = options?.signal
+  let refusals = 0
+  return callLeader(deps, name, options, (leader, timeoutMs) => {
+    if (!deps.addresses.mayBeBalancer(leader)) return send(leader, timeoutMs, signal)
+    return callCluster(callRuntime(anonymous, clock), {
+      endpoints: [leader],
+      timeoutMs,
+      isWrite,
+      // A write reports its own abort, as an unknown outcome.
+      signal: isWrite ? undefined : signal,
+      send: (endpoint, remainingMs, canceled) => send(endpoint, remainingMs, isWrite ? signal : canceled),
+      retries: (error) => isNodeUnavailable(error) && ++refusals < MAX_BALANCED_ATTEMPTS,
+    })
+  })
+}
+
+/**
+ * Finds the leader with a dummy read, then calls `send`. `remainingMs` is the rest of the timeout, and `refusal` is
+ * the read's error, if any.
+ */
+export function callLeader<Result>(
+  deps: ClientDeps,
+  name: string,
+  options: CallOptions | undefined,
+  send: (leader: string, remainingMs: number, refusal: BalsaError | undefined) => Promise<Result>,
+): Promise<Result> {
+  const { clock } = deps.runtime
+  const { timeoutMs = deps.timeoutMs } = options ?? {}
+  const signal = signalOf(options)
+  const deadline = clock.now() + checkTimeout(timeoutMs)
+  const observation = deps.dispatcher.observe(name)
+  const response = new Promise<Result>((resolve, reject) => {
+    const found = (refusal?: BalsaError): void => {
+      const leader = deps.dispatcher.leaderEndpoint ?? deps.addresses.configured[0]!
+      observation?.sent(leader)
+      send(leader, Math.max(1, deadline - clock.now()), refusal).then(resolve, reject)
+    }
+    // An authentication or permission error also means that the leader was found.
+    const onReadError = (error: BalsaError): void => {
+      if (error instanceof UnauthenticatedError || error instanceof PermissionDeniedError) found(error)
+      else reject(error)
+    }
+    deps.requests.read(undefined, [PROBE_KEY], undefined, { timeoutMs, signal }, () => found(), onReadError)
+  })
+  observation?.endWith(response)
+  return response
+}

@@ -1,0 +1,166 @@
+import { types } from 'node:util'
+import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
+import { keyAfter, prefixEnd, type KeyRange, type RangeQuery } from '../../wire/keys/range.ts'
+import type { ReadResult } from '../../wire/keys/reads.ts'
+import type { KeyEntry } from '../../wire/types.ts'
+import { type Bytes, checkOptions, lookupKey, type ReadOptions, type SizeLimits } from '../calls/arguments.ts'
+import { InvalidArgumentError } from '../../errors.ts'
+import { collect } from '../calls/listing.ts'
+
+/** @internal */
+export { keyAfter } from '../../wire/keys/range.ts'
+/** @internal */
+export { keyString } from '../../wire/keys/transaction.ts'
+
+/**
+ * A single key, all keys with a prefix, or the keys from `from` (inclusive) to `to` (exclusive). Either bound is
+ * optional.
+ */
+export type Range =
+  | { readonly key: Bytes }
+  | { readonly prefix: Bytes }
+  | { readonly from?: Bytes | undefined; readonly to?: Bytes | undefined }
+
+export interface ScanOptions extends ReadOptions {
+  /** Maximum number of entries. Default: all. */
+  readonly limit?: number | undefined
+  /** Start with the last key. */
+  readonly reverse?: boolean | undefined
+  /** Leave all values empty. */
+  readonly keysOnly?: boolean | undefined
+  /** Maximum number of entries per request. Default: 1000. */
+  readonly pageSize?: number | undefined
+}
+
+export const RANGE_FIELDS = ['key', 'prefix', 'from', 'to'] as const
+
+type RangeFields = { readonly [Name in (typeof RANGE_FIELDS)[number]]?: Bytes | undefined }
+
+/**
+ * Validates a range and copies its keys. An undefined variable must not select all keys, so the range needs a field that
+ * is set, unless it has passed through `rangeToRead`. Throws InvalidArgumentError.
+ */
+export function keyRange(range: Range, limits: SizeLimits): KeyRange {
+  if (typeof range !== 'object' || range === null)
+    throw new InvalidArgumentError('a range must be { key }, { prefix } or { from, to }')
+  const { key, prefix, from, to } = checkOptions(range, new Set<string>(RANGE_FIELDS)) as RangeFields
+  const hasBounds = from !== undefined || to !== undefined
+  const forms = [key !== undefined, prefix !== undefined, hasBounds].filter(Boolean).length
+  if (forms === 0)
+    throw new InvalidArgumentError("specify `key`, `prefix`, `from` or `to`; use { prefix: '' } for all keys")
+  if (forms > 1)
+    throw new InvalidArgumentError('a range must be only one of { key }, { prefix } or { from, to }')
+  if (key !== undefined) {
+    const singleKey = lookupKey(key, limits)
+    return { from: singleKey, to: keyAfter(singleKey) }
+  }
+  if (prefix !== undefined) {
+    const start = boundBytes(prefix, limits)
+    return { from: start, to: prefixEnd(start) }
+  }
+  const result = {
+    from: from === undefined ? NO_BYTES : boundBytes(from, limits),
+    to: to === undefined ? undefined : boundBytes(to, limits),
+  }
+  if (result.to !== undefined && Buffer.compare(result.from, result.to) > 0)
+    throw new InvalidArgumentError('invalid range: `to` must not be before `from`')
+  return result
+}
+
+/** In a read, a prefix or bound is an optional filter: without one, the range has all keys. A lone `key` is required. */
+export function rangeToRead(range: Range): Range {
+  if (typeof range !== 'object' || range === null) return range
+  const fields: RangeFields = range
+  if (RANGE_FIELDS.some((name) => fields[name] !== undefined)) return range
+  return 'key' in range && Object.keys(range).length === 1 ? range : { ...range, prefix: '' }
+}
+
+/** An empty bound is valid: it sorts before every key. */
+function boundBytes(bytes: Bytes, limits: SizeLimits): Uint8Array {
+  const isEmpty = bytes === '' || (types.isUint8Array(bytes) && bytes.length === 0)
+  return isEmpty ? NO_BYTES : lookupKey(bytes, limits)
+}
+
+/** Reads one page of a range at a revision (0 for the latest). */
+export type ReadPage = (query: RangeQuery, revision: number, isFirst: boolean) => Promise<ReadResult>
+
+/** The part of a `PagedScan` that a test double has to implement. */
+export interface Scan<Item> extends AsyncIterable<Item> {
+  readonly revision: number | undefined
+}
+
+/**
+ * The entries in a range, read page by page at a single revision. One page is prefetched while the caller processes
+ * the current one. Leaving the loop ends the scan.
+ */
+export class PagedScan<Item> implements Scan<Item> {
+  readonly #read: ReadPage
+  readonly #query: RangeQuery
+  readonly #limit: number
+  readonly #convert: (entry: KeyEntry) => Item
+  #revision: number
+
+  /**
+   * @param query its `limit` is the page size
+   * @param limit the maximum number of entries across all pages
+   * @param revision 0 for the latest
+   * @internal
+   */
+  constructor(
+    read: ReadPage,
+    query: RangeQuery,
+    limit: number,
+    revision: number,
+    convert: (entry: KeyEntry) => Item,
+  ) {
+    this.#read = read
+    this.#query = query
+    this.#limit = limit
+    this.#revision = revision
+    this.#convert = convert
+  }
+
+  /** The revision being read. Undefined until the first entry arrives, unless it was set in the options. */
+  get revision(): number | undefined {
+    return this.#revision === 0 ? undefined : this.#revision
+  }
+
+  async *[Symbol.asyncIterator](): AsyncIterator<Item> {
+    let remaining = this.#limit
+    let query: RangeQuery | undefined = this.#query
+    let page: Promise<ReadResult> | undefined = this.#fetchPage(query, remaining)
+    while (page !== undefined) {
+      const { revision, entries, rest }: ReadResult = await page
+      this.#revision = revision
+      remaining -= entries.length
+      const last = entries.at(-1)
+      query = rest?.more && remaining > 0 && last !== undefined ? rangeAfter(query!, last) : undefined
+      page = query && this.#fetchPage(query, remaining)
+      // The loop may end before it awaits this page.
+      page?.catch(() => {})
+      for (const entry of entries) yield this.#convert(entry!)
+    }
+  }
+
+  /** Reads all items into memory. */
+  toArray(): Promise<Item[]> {
+    return collect(this)
+  }
+
+  #fetchPage(query: RangeQuery, remaining: number): Promise<ReadResult> {
+    return this.#read(
+      { ...query, limit: Math.min(query.limit, remaining) },
+      this.#revision,
+      query === this.#query,
+    )
+  }
+}
+
+/** Returns the rest of a range after an entry, or undefined if nothing remains. */
+function rangeAfter(query: RangeQuery, { key, version, modRevision }: KeyEntry): RangeQuery | undefined {
+  if (query.changes) return { ...query, maxModRevision: modRevision - 1 }
+  if (query.reverse) return { ...query, to: key }
+  // A folded entry represents all keys that have its key as a prefix.
+  const from = version === 0 ? prefixEnd(key) : keyAfter(key)
+  return from === undefined ? undefined : { ...query, from }
+}

@@ -1,0 +1,108 @@
+import { InvalidArgumentError } from '../../errors.ts'
+import { type LeasePage, leasePages, type LeaseQuery, type LeaseStatus } from '../../wire/keys/leases.ts'
+import { MAX_REQUEST_ITEMS } from '../../wire/keys/reads.ts'
+import { type CallOptions, checkOptions, checkTimeout, leaseOf, signalOf } from '../calls/arguments.ts'
+import { promiseOf } from '../calls/promise.ts'
+import type { Requests } from '../calls/requests.ts'
+
+/** Information about any client's lease, as seen by the leader. */
+export interface LeaseInfo {
+  readonly id: string
+  readonly ttlMs: number
+  /** Milliseconds until the lease expires, unless it is renewed. */
+  readonly leftMs: number
+  /** The attached keys in order, if requested. They include any namespace prefix. */
+  readonly keys?: readonly Uint8Array[]
+}
+
+/** Which leases to look up. */
+export interface LeasesOptions extends CallOptions {
+  /** Up to 10,000 lease ids. Leases that have expired or been revoked are omitted. Default: all leases. */
+  readonly ids?: readonly string[] | undefined
+  /** Include each lease's keys. Requires `ids`, and read permission for those keys. */
+  readonly keys?: boolean | undefined
+}
+
+const LEASES_OPTIONS = new Set<string>([
+  'ids',
+  'keys',
+  'timeoutMs',
+  'signal',
+] satisfies (keyof LeasesOptions)[])
+
+/**
+ * Looks up leases without renewing them. The full list is read in pages, and the timeout applies to each page.
+ * @internal
+ */
+export function findLeases(
+  requests: Requests,
+  options: LeasesOptions | undefined,
+  defaultTimeoutMs: number,
+): Promise<LeaseInfo[]> {
+  return promiseOf('leases', undefined, (resolve, reject) => {
+    const checked = checkOptions(options, LEASES_OPTIONS) ?? {}
+    const query = queryOf(checked)
+    const timeoutMs = checkTimeout(checked.timeoutMs ?? defaultTimeoutMs)
+    // The nodes would interpret an empty list as "all leases".
+    if (checked.ids?.length === 0) return resolve([])
+    const infoOf = ({ id, ttlMs, leftMs, keys }: LeaseStatus, index: number): LeaseInfo => ({
+      id: `${query.leases[index] ?? id}`,
+      ttlMs,
+      leftMs,
+      ...(query.keys && { keys: keys.map((key) => new Uint8Array(key)) }),
+    })
+    const signal = signalOf(checked)
+    const complete = (statuses: readonly LeaseStatus[]): void =>
+      resolve(statuses.map(infoOf).filter(({ ttlMs }) => ttlMs > 0))
+    if (checked.ids !== undefined) return requests.queryLeases(query, timeoutMs, complete, reject, signal)
+    const request = (page: LeaseQuery): Promise<LeasePage> =>
+      new Promise((resolvePage, rejectPage) =>
+        requests.queryLeases(
+          page,
+          timeoutMs,
+          (leases, more) => resolvePage({ leases, more }),
+          rejectPage,
+          signal,
+        ),
+      )
+    const list = async (): Promise<LeaseInfo[]> => {
+      const all: LeaseInfo[] = []
+      for await (const page of leasePages(request)) for (const lease of page) all.push(infoOf(lease, 0))
+      return all
+    }
+    list().then(resolve, reject)
+  })
+}
+
+/**
+ * Revokes a lease, regardless of which client holds it.
+ * @internal
+ */
+export function revokeLease(
+  requests: Requests,
+  id: string,
+  options: CallOptions | undefined,
+): Promise<{ revoked: boolean; revision: number }> {
+  return promiseOf('revokeLease', id, (resolve, reject) => {
+    const operation = { type: 'revokeLease', lease: parseLeaseId(id) } as const
+    requests.write(
+      operation,
+      options,
+      ({ succeeded, revision }) => resolve({ revoked: succeeded, revision }),
+      reject,
+    )
+  })
+}
+
+function queryOf({ ids, keys = false }: LeasesOptions): LeaseQuery {
+  if (ids === undefined && keys) throw new InvalidArgumentError('the keys option requires ids')
+  if (ids !== undefined && (!Array.isArray(ids) || ids.length > MAX_REQUEST_ITEMS))
+    throw new InvalidArgumentError(`ids must be an array of at most ${MAX_REQUEST_ITEMS} lease ids`)
+  return { leases: ids?.map(parseLeaseId) ?? [], keys, renew: false }
+}
+
+function parseLeaseId(leaseId: string): bigint {
+  const { lease } = leaseOf({ leaseId })
+  if (lease === undefined) throw new InvalidArgumentError('a lease id is required')
+  return lease
+}

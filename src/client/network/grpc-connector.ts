@@ -1,0 +1,96 @@
+import { systemClock } from '../../clock.ts'
+import type { MessageListener, MessageStream } from '../../rpc/message-stream.ts'
+import { type DialOptions, DialedConnection, splitAddress } from '../../rpc/dialed-connection.ts'
+import { DialedStream, ClientStream } from '../../rpc/client-stream.ts'
+import { Hosts } from '../../rpc/hosts.ts'
+import type { DialTls } from '../../rpc/tls/dialer.ts'
+import {
+  exchangeMethod,
+  issueTokenMethod,
+  membersMethod,
+  statusMethod,
+  transferMethod,
+  watchMethod,
+} from '../../wire/services.ts'
+import type { Connector } from './runtime.ts'
+import { unaryCall } from './unary-call.ts'
+
+/** Detects a dead watch connection, so that the next watch does not reuse it. */
+const WATCH_KEEPALIVE = { everyMs: 5000, timeoutMs: 5000, clock: systemClock() }
+
+/**
+ * Connects to nodes over gRPC.
+ *
+ * @param tls default: no TLS
+ * @param headers additional headers for every call
+ */
+export function grpcConnector(
+  tls?: DialTls,
+  headers?: DialOptions['headers'],
+  hosts = new Hosts(),
+): Connector {
+  const dial = { hosts, tls, headers: headers ?? {} }
+  const options = { ...dial, background: true }
+  const watches = new WatchStreams({ ...options, keepalive: WATCH_KEEPALIVE })
+  const demote = (endpoint: string): void => hosts.demote(splitAddress(endpoint).host)
+  return {
+    demote,
+    connect: (endpoint, listener) => new DialedStream(endpoint, exchangeMethod.path, options, listener),
+    watch: (...args) => watches.open(...args),
+    async status(endpoint, timeoutMs, signal, surveyMs) {
+      const request = { activityMs: 0, surveyMs }
+      const response = await unaryCall(endpoint, statusMethod, request, timeoutMs, { ...dial, signal })
+      if (response.leader === '') demote(endpoint)
+      return response
+    },
+    askMembers: (endpoint, request, timeoutMs, signal) =>
+      unaryCall(endpoint, membersMethod, request, timeoutMs, {
+        ...dial,
+        signal,
+        isWrite: request.changes.length > 0,
+      }),
+    issueToken: (endpoint, request, timeoutMs, signal) =>
+      unaryCall(endpoint, issueTokenMethod, request, timeoutMs, { ...dial, signal }),
+    transferLeadership: (endpoint, to, timeoutMs, signal) =>
+      unaryCall(endpoint, transferMethod, { to }, timeoutMs, { ...dial, signal, isWrite: true }),
+  }
+}
+
+/** The maximum number of streams per connection. A node allows ten times as many. */
+const MAX_STREAMS = 1000
+
+/** A client's watch streams. Streams to the same node share connections. */
+class WatchStreams {
+  readonly #options: DialOptions
+  /** The newest connection to each node, and how many streams have been opened on it. */
+  readonly #newest = new Map<
+    string,
+    { readonly connection: DialedConnection; readonly dialedAt: number; streams: number }
+  >()
+  readonly #clock = systemClock()
+
+  constructor(options: DialOptions) {
+    this.#options = { ...options, closeWhenIdle: true }
+  }
+
+  /** @param endpoint `host:port` */
+  open(endpoint: string, listener: MessageListener, dialedAfter = -Infinity): MessageStream {
+    let newest = this.#newest.get(endpoint)
+    if (newest?.connection.remoteIp !== undefined && newest.dialedAt <= dialedAfter)
+      this.#options.hosts?.demote(splitAddress(endpoint).host, newest.connection.remoteIp)
+    if (
+      newest?.connection.isOpen !== true ||
+      newest.streams === MAX_STREAMS ||
+      newest.dialedAt <= dialedAfter
+    ) {
+      newest = {
+        connection: new DialedConnection(endpoint, this.#options),
+        dialedAt: this.#clock.now(),
+        streams: 0,
+      }
+      this.#newest.set(endpoint, newest)
+    }
+    newest.streams++
+    return new ClientStream(newest.connection, watchMethod.path, {}, listener)
+  }
+}

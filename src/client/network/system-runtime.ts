@@ -1,0 +1,51 @@
+import { randomInt } from 'node:crypto'
+import { hostname } from 'node:os'
+import { clearInterval, setInterval } from 'node:timers'
+import { systemClock } from '../../clock.ts'
+import type { DialOptions } from '../../rpc/dialed-connection.ts'
+import type { DialTls } from '../../rpc/tls/dialer.ts'
+import { grpcConnector } from './grpc-connector.ts'
+import type { Runtime } from './runtime.ts'
+
+/** The maximum delay that setInterval accepts, in milliseconds. */
+const MAX_INTERVAL_MS = 2 ** 31 - 1
+
+/** The real runtime. Its timers and connections do not keep the process alive. */
+export function systemRuntime(tls?: DialTls, headers?: DialOptions['headers']): Runtime {
+  return {
+    connector: grpcConnector(tls, headers),
+    anonymous: grpcConnector(tls),
+    clock: systemClock(),
+    random: Math.random,
+    randomInt,
+    process: () => ({ host: hostNameIfAllowed(), pid: process.pid }),
+    keepAlive: new KeepAlive(),
+  }
+}
+
+/**
+ * Keeps the process alive while a call is pending. The client's connections and timers do not, so a program that
+ * never closes its client exits as soon as no call is waiting for a response.
+ */
+class KeepAlive {
+  #count = 0
+  #timer: NodeJS.Timeout | undefined
+
+  /** Each `begin` needs a matching `end`. */
+  begin(): void {
+    if (this.#count++ === 0) this.#timer = setInterval(() => {}, MAX_INTERVAL_MS)
+  }
+
+  end(): void {
+    if (--this.#count === 0) clearInterval(this.#timer)
+  }
+}
+
+/** Deno throws without `--allow-sys`. The name is only for display, so locks must work without it. */
+function hostNameIfAllowed(): string {
+  try {
+    return hostname()
+  } catch {
+    return ''
+  }
+}
