@@ -36,8 +36,7 @@ export const LAYERS = {
   cli: ['backup', 'client', 'server', 'config', 'health', 'storage', 'tools'],
 }
 
-const COMMON =
-  '^src/(errors|error-handler|clock|churn-map|fair-queue|scheduler|binary-search|units|system-errors|text|json|format)\\.ts$'
+const COMMON = '^src/common/'
 const RAFT = '^src/raft/'
 
 const { bin, exports } = JSON.parse(readFileSync(new URL('package.json', import.meta.url), 'utf8'))
@@ -65,16 +64,13 @@ export default {
       allow(`^src/${layer}/`, `^src/(${[layer, ...imports].join('|')})/`),
     ),
     allow('^(bench|campaigns)/', '.'),
-    { from: { pathNot: [RAFT, COMMON] }, to: { path: COMMON } },
+    { from: { pathNot: RAFT }, to: { path: COMMON } },
     allow('^src/(backup|console|requests|server|standby|telemetry)/', '^src/resources/'),
     allow('^src/(backup|cli|requests|server|standby|storage|telemetry)/', '^src/workarounds/'),
     allow('^src/resources/packages/', '^src/workarounds/x25519-warning\\.ts$'),
     // Packages and Node's own modules.
     { from: { pathNot: RAFT }, to: { path: 'node_modules/' } },
     { from: { pathNot: RAFT }, to: { dependencyTypes: ['core'] } },
-    allow('^src/scheduler\\.ts$', '^src/(clock|fair-queue)\\.ts$'),
-    allow('^src/clock\\.ts$', '^src/error-handler\\.ts$'),
-    allow('^src/json\\.ts$', '^src/text\\.ts$'),
     allow('^src/index\\.ts$', '^src/client/'),
     allow('^src/testing/', '^src/index\\.ts$'),
     allowTypes('^src/index\\.ts$', '^src/rpc/message-stream\\.ts$'),

@@ -3,7 +3,7 @@
  * server.
  */
 import { Server as GrpcServer, ServerCredentials } from '@grpc/grpc-js'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { OpenConnections } from '../../src/rpc/open-connections.ts'
 import { Server } from '../../src/rpc/server.ts'
 import { kvMethods } from '../../src/wire/services.ts'

@@ -9,7 +9,7 @@ import { Injector } from '../../src/tools/chaos/injector.ts'
 import type { Action } from '../../src/tools/chaos/steps.ts'
 import { type NodeView, Watcher } from '../../src/tools/chaos/watcher.ts'
 import { grpcConnector } from '../../src/client/network/grpc-connector.ts'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { until } from '../../test/support/until.ts'
 
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))

@@ -1,6 +1,6 @@
 import { copyFileSync, linkSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import * as path from 'node:path'
-import { StopError } from '../../src/errors.ts'
+import { StopError } from '../../src/common/errors.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { Rng } from '../sim/engine/rng.ts'
 import { type Comparison, contentComparison } from './content.ts'

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import { pino } from 'pino'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { decodeMeta, Prefix } from '../../src/kv/layout.ts'
 import { resolveConfig, type NodeConfig } from '../../src/config/config.ts'
 import { loadReplica, type LoadedReplica } from '../../src/replica/loading.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { type ChildProcess, fork } from 'node:child_process'
 import { crc32 } from 'node:zlib'
-import { DamagedDataError, DiskError } from '../../src/errors.ts'
+import { DamagedDataError, DiskError } from '../../src/common/errors.ts'
 import type { LoadedReplica } from '../../src/replica/loading.ts'
 import { MAX_CRASHES } from '../../src/storage/crash-count.ts'
 import { verifySnapshot } from '../../src/storage/snapshot/builder.ts'

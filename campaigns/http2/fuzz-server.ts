@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { connect } from 'node:net'
 import { setTimeout } from 'node:timers/promises'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { NodeBacklog } from '../../src/rpc/backlog.ts'
 import type { IncomingStream } from '../../src/rpc/message-stream.ts'
 import { OpenConnections } from '../../src/rpc/open-connections.ts'

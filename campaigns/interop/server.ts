@@ -1,5 +1,5 @@
 import { Server as GrpcJsServer, ServerCredentials } from '@grpc/grpc-js'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { OpenConnections } from '../../src/rpc/open-connections.ts'
 import { Server } from '../../src/rpc/server.ts'
 import { testService, testServiceImplementation } from './test-service.ts'

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { BalsaCluster } from '../../bench/clusters/balsa.ts'
-import { MIB } from '../../src/units.ts'
+import { MIB } from '../../src/common/units.ts'
 import { type ClusterOptions, LimitedCluster } from './cluster.ts'
 import { keyOf } from './data.ts'
 import { ETCD } from './etcd-api.ts'

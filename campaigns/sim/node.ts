@@ -4,7 +4,7 @@ import {
   DiskError,
   DiskFullError,
   OlderCopyError,
-} from '../../src/errors.ts'
+} from '../../src/common/errors.ts'
 import { decodeFeatureLevel, Level, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import type { ApplyResult, StateMachine } from '../../src/kv/types.ts'
 import type { CallerIdentity } from '../../src/kv/access/identity.ts'

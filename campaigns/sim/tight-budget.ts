@@ -1,4 +1,4 @@
-import type { Clock } from '../../src/clock.ts'
+import type { Clock } from '../../src/common/clock.ts'
 import { NodeBacklog } from '../../src/rpc/backlog.ts'
 import { type BudgetUser, ResponseBudget } from '../../src/rpc/response-budget.ts'
 

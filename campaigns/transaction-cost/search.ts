@@ -7,7 +7,7 @@ import { NO_BYTES } from '../../src/wire/encoding/protobuf.ts'
 import { keyAfter, type KeyRange, prefixEnd, WHOLE_RANGE } from '../../src/wire/keys/range.ts'
 import type { Condition, Step, Transaction } from '../../src/wire/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
-import { MIB } from '../../src/units.ts'
+import { MIB } from '../../src/common/units.ts'
 import { bytes, Replica } from '../../test/kv/support.ts'
 import { Rng } from '../sim/engine/rng.ts'
 

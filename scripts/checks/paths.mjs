@@ -29,8 +29,8 @@ const LEASES = ['src/kv/leases.ts', 'src/replica/leases/', 'src/client/leases/',
 const RECOVERY = ['src/backup/', 'src/standby/']
 const RECOVERY_COMMANDS = ['src/cli/backup/', 'src/cli/commands/backup/']
 const SCHEDULING = [
-  'src/scheduler.ts',
-  'src/fair-queue.ts',
+  'src/common/scheduler.ts',
+  'src/common/fair-queue.ts',
   'src/server/memory-ledger.ts',
   'src/workarounds/garbage-limit.ts',
 ]
@@ -60,7 +60,16 @@ export const PATHS = {
     '.prettierignore',
   ],
   sim: [
-    ...['campaigns/sim/', ...STORE, ...REQUEST_PATH, ...RECOVERY, ...HEALTH, 'src/*.ts', 'src/api/'],
+    ...[
+      'campaigns/sim/',
+      ...STORE,
+      ...REQUEST_PATH,
+      ...RECOVERY,
+      ...HEALTH,
+      'src/index.ts',
+      'src/common/',
+      'src/api/',
+    ],
     ...['src/server/', 'src/watch/', 'src/telemetry/', 'src/tools/check/'],
   ],
   'sim-core': ['campaigns/sim/', ...STORE, ...REQUEST_PATH, 'src/tools/check/'],
@@ -101,7 +110,7 @@ export const PATHS = {
   'maelstrom-transactions': [...MAELSTROM, 'src/kv/transactions.ts'],
   'power-cuts': POWER_CUTS,
   'power-cuts-xfs': POWER_CUTS,
-  'disk-faults': ['campaigns/disk-faults/', ...DURABILITY, ...HEALTH, 'src/system-errors.ts'],
+  'disk-faults': ['campaigns/disk-faults/', ...DURABILITY, ...HEALTH, 'src/common/system-errors.ts'],
   'disk-space': ['campaigns/disk-space/', ...ON_DISK, ...HEALTH, 'src/kv/history/'],
   damage: DAMAGE,
   'damage-large-store': [...DAMAGE, 'src/kv/index/'],
@@ -136,7 +145,7 @@ export const PATHS = {
     'src/cli/backup/',
     'src/storage/leveldb/',
     'src/storage/snapshot/',
-    'src/json.ts',
+    'src/common/json.ts',
   ],
   'fuzz-decoders': ['test/wire/bad-input*', 'src/wire/', 'protos/'],
   robustness: ['campaigns/robustness/', ...ETCD_API, ...CONSENSUS, 'src/kv/', 'src/watch/'],

@@ -10,7 +10,6 @@ import { Imports } from './imports.mjs'
 export const ELSEWHERE = [
   { paths: ['**/*.md', 'docs/', 'examples/'], tests: ['test/docs/'] },
   { paths: ['src/index.ts'], tests: ['test/client/'] },
-  { paths: ['src/*.ts'], tests: ['test/*.test.ts'] },
   { paths: ['src/resources/'], tests: ['test/scripts/build*', 'test/cli/start-up*'] },
   {
     paths: ['src/workarounds/'],

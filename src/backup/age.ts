@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Stanza } from 'age-encryption'
-import { DamagedDataError, InvalidArgumentError } from '../errors.ts'
+import { DamagedDataError, InvalidArgumentError } from '../common/errors.ts'
 import { loadPackage } from '../workarounds/load-package.ts'
 
 // Not imported from encryption.ts, which imports this file.

@@ -14,7 +14,7 @@ import {
   readParts,
   type BackupTally,
 } from './format.ts'
-import { DamagedDataError } from '../errors.ts'
+import { DamagedDataError } from '../common/errors.ts'
 import { isNewer } from '../kv/feature-level.ts'
 import { FORMAT_WITH_PACKS, decodeMeta, META_KEY, type Meta } from '../kv/layout.ts'
 import { SnapshotError, type SnapshotMeta } from '../storage/snapshot/snapshot.ts'

@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from '../errors.ts'
+import { InvalidArgumentError } from '../common/errors.ts'
 import { Level } from '../wire/feature-level.ts'
 import * as age from './age.ts'
 

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { DamagedDataError, WrongDirectoryError } from '../errors.ts'
+import { DamagedDataError, WrongDirectoryError } from '../common/errors.ts'
 import { decodeChecked, encodeChecked } from '../storage/checked-file.ts'
 
 /**

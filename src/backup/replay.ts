@@ -1,4 +1,4 @@
-import { CompactedError, DamagedDataError } from '../errors.ts'
+import { CompactedError, DamagedDataError } from '../common/errors.ts'
 import { Level } from '../kv/feature-level.ts'
 import { decodeMeta, encodeMeta, META_KEY } from '../kv/layout.ts'
 import { KV_LIMITS, KV_TUNING } from '../kv/limits.ts'

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ClusterStatus } from '../client/admin/status.ts'
-import { diagnosisOf, InvalidArgumentError, UnavailableError } from '../errors.ts'
+import { diagnosisOf, InvalidArgumentError, UnavailableError } from '../common/errors.ts'
 import { isRunning } from '../health/missing-status.ts'
 import type { CliClient } from './context.ts'
 import { messageOf } from './failure.ts'

@@ -1,5 +1,5 @@
 import type { Command } from 'commander'
-import { BalsaError, OutcomeUnknownError, UnavailableError } from '../errors.ts'
+import { BalsaError, OutcomeUnknownError, UnavailableError } from '../common/errors.ts'
 import { isRunning } from '../health/missing-status.ts'
 import { type CliClient, writeRaw, type Invocation, write } from './context.ts'
 import { escapeField } from './output/escape.ts'

@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises'
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../common/clock.ts'
 import { type HttpOptions, sendRequest } from '../outbound/http-request.ts'
 import { proxyFor } from '../outbound/proxy.ts'
 import { isSecureUrl, type Issuer } from '../wire/access/issuers.ts'

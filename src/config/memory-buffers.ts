@@ -1,4 +1,4 @@
-import { KIB, MIB } from '../units.ts'
+import { KIB, MIB } from '../common/units.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
 
 /** Learners and read replicas count as followers. A candidate is any node that knows no leader. */

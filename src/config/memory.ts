@@ -1,4 +1,4 @@
-import { GIB, KIB, MIB } from '../units.ts'
+import { GIB, KIB, MIB } from '../common/units.ts'
 import { bufferBytes, type BufferName, BUFFERS } from './memory-buffers.ts'
 
 /** The defaults of the settings that depend on the memory limit, in bytes. */

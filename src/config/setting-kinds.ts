@@ -1,5 +1,5 @@
 import { durationMs } from './duration.ts'
-import { GIB, KIB, MIB } from '../units.ts'
+import { GIB, KIB, MIB } from '../common/units.ts'
 
 /** An invalid value for a setting. The message says what is wrong and what to use instead. */
 export class SettingProblem extends Error {

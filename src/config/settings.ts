@@ -13,7 +13,7 @@ import {
   text,
   type Setting,
 } from './setting-kinds.ts'
-import { GIB, KIB, MIB } from '../units.ts'
+import { GIB, KIB, MIB } from '../common/units.ts'
 
 /** The log levels, named as in pino. */
 export const LOG_LEVELS = ['fatal', 'error', 'warn', 'info', 'debug', 'trace', 'silent'] as const

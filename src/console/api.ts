@@ -1,5 +1,5 @@
 // The console's requests and responses. The browser also imports this file, so it contains only types.
-import type { ErrorCode, ErrorReason } from '../errors.ts'
+import type { ErrorCode, ErrorReason } from '../common/errors.ts'
 import type { ClientsApi } from './clients/types.ts'
 import type { ClusterRequest, ClusterResponse } from './cluster/messages.ts'
 import type { JobsApi } from './jobs/types.ts'

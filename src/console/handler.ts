@@ -1,4 +1,4 @@
-import { BalsaError, GRPC_STATUS, InvalidArgumentError } from '../errors.ts'
+import { BalsaError, GRPC_STATUS, InvalidArgumentError } from '../common/errors.ts'
 import { ANY_USER } from '../kv/access/permissions.ts'
 import { isLocalCall, traceIn } from '../rpc/caller-headers.ts'
 import { accountOf, readBody, type PlainRequest, type PlainResponse } from '../rpc/plain-request.ts'
@@ -11,7 +11,7 @@ import type { Api, Failure } from './api.ts'
 import { fileHandler } from './files.ts'
 import type { ConsoleCaller, ConsoleDeps } from './method.ts'
 import { CLASSES, consoleMethods } from './methods.ts'
-import { INTERNAL_MESSAGE } from '../error-handler.ts'
+import { INTERNAL_MESSAGE } from '../common/error-handler.ts'
 
 const API = '/console/api/'
 

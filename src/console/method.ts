@@ -1,4 +1,4 @@
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../common/clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Callers } from '../requests/callers.ts'
@@ -14,7 +14,7 @@ import type { RaftRecorder } from './raft/recorder.ts'
 import type { ControlNode } from './raft/types.ts'
 import type { Admission } from '../requests/admission.ts'
 import type { CallerIdentity } from '../kv/access/identity.ts'
-import type { ErrorHandler } from '../error-handler.ts'
+import type { ErrorHandler } from '../common/error-handler.ts'
 import type { TokenSigner } from '../requests/tokens/signer.ts'
 
 /** The node components that the console's methods depend on. */

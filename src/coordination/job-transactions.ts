@@ -1,6 +1,6 @@
 // The transactions that start and finish a job. job-record.ts describes its keys. A list of locks has the id's first,
 // and then the named one, if any.
-import type { BalsaError } from '../errors.ts'
+import type { BalsaError } from '../common/errors.ts'
 import type { ErrorDetail } from '../wire/errors/error-detail.ts'
 import { type JobDetails, ownerOfDetails, TOKEN_IS_REVISION } from './job-record.ts'
 import {

@@ -1,5 +1,5 @@
 // Tells the holders of a lock from its waiters, for the command line and the console. Nodes list only queues.
-import { InvalidArgumentError } from '../errors.ts'
+import { InvalidArgumentError } from '../common/errors.ts'
 import { STARTED_LOCK_VALUE } from './job-transactions.ts'
 import { permitsIn } from './lock-queue.ts'
 import {

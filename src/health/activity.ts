@@ -1,5 +1,5 @@
 // The load figures that `balsa top`, `balsa clients` and the console share.
-import { formatBytes, formatCount } from '../format.ts'
+import { formatBytes, formatCount } from '../common/format.ts'
 import type { NodeActivity } from '../wire/admin/cluster.ts'
 
 /** How long a node retains its activity samples, in milliseconds. */

@@ -1,4 +1,4 @@
-import { formatElapsed, formatMebibytes } from '../format.ts'
+import { formatElapsed, formatMebibytes } from '../common/format.ts'
 import type { Finding, FindingKind } from './findings.ts'
 import { describeArchive, describeStandby } from './summaries.ts'
 

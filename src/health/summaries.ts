@@ -1,5 +1,5 @@
 // The sentences that the command line and the console show whether or not anything is wrong.
-import { formatDuration } from '../format.ts'
+import { formatDuration } from '../common/format.ts'
 import { isRunning } from './missing-status.ts'
 import type { ArchiveProgress, FollowProgress } from './progress.ts'
 

@@ -3,7 +3,7 @@ import { keyString, lowerBound } from '../wire/keys/transaction.ts'
 import type { Step } from '../wire/types.ts'
 import type { KeySpace } from './key-space.ts'
 import type { KeyEntry } from './types.ts'
-import { partitionPoint } from '../binary-search.ts'
+import { partitionPoint } from '../common/binary-search.ts'
 import { type LongWork, Cost } from './long-work.ts'
 
 type PutStep = Extract<Step, { readonly type: 'put' }>

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib'
-import { DamagedDataError, WrongDirectoryError } from '../errors.ts'
+import { DamagedDataError, WrongDirectoryError } from '../common/errors.ts'
 import type { IndexedConfiguration } from '../raft/configuration.ts'
 import { LOG_START, type LogPosition } from '../raft/types.ts'
 import { configurationCodec } from '../wire/log/configuration.ts'

@@ -1,5 +1,5 @@
 import { LONG_LEASE_MS } from '../wire/keys/leases.ts'
-import { MIB } from '../units.ts'
+import { MIB } from '../common/units.ts'
 
 /**
  * Limits that affect how a log entry is applied. They are constants, not settings: a node with a different limit

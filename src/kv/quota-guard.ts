@@ -6,7 +6,7 @@ import { quotePrefix } from './limit-changes.ts'
 import type { LongWork } from './long-work.ts'
 import type { QuotaMeter, QuotaMeters } from './quota-meters.ts'
 import type { QuotaViolations } from './types.ts'
-import { partitionPoint } from '../binary-search.ts'
+import { partitionPoint } from '../common/binary-search.ts'
 
 /** A put, as far as quotas are concerned. */
 export interface SizedPut {

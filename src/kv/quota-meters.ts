@@ -2,7 +2,7 @@ import type { Quota, QuotaUsage } from '../wire/access/limits.ts'
 import { type KeyRange, prefixEnd } from '../wire/keys/range.ts'
 import { keyString } from '../wire/keys/transaction.ts'
 import type { LongWork } from './long-work.ts'
-import { partitionPoint } from '../binary-search.ts'
+import { partitionPoint } from '../common/binary-search.ts'
 
 interface CountedKeys {
   count(from: Uint8Array, to: Uint8Array | undefined): number

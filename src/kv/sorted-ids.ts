@@ -1,4 +1,4 @@
-import { partitionPoint } from '../binary-search.ts'
+import { partitionPoint } from '../common/binary-search.ts'
 
 /** A chunk is split once it exceeds this size, which bounds the cost of an insertion. */
 const MAX_CHUNK_SIZE = 512

@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib'
-import { DamagedDataError } from '../errors.ts'
+import { DamagedDataError } from '../common/errors.ts'
 import { checkSeal, damaged, type Meta, Prefix } from './layout.ts'
 import { decodeLease, leaseNumber } from './leases.ts'
 import { RowReader } from './rows/change.ts'

@@ -1,9 +1,9 @@
 import type { Input, Output, RoleStatus } from '../raft/boundary.ts'
 import type { LogEntry } from '../raft/types.ts'
-import type { StopError } from '../errors.ts'
+import type { StopError } from '../common/errors.ts'
 import type { ApplyResult } from '../kv/types.ts'
 import type { Holding } from '../wire/exchange/fast-writes.ts'
-import { type ErrorHandler, guarded, rethrow } from '../error-handler.ts'
+import { type ErrorHandler, guarded, rethrow } from '../common/error-handler.ts'
 
 /**
  * An event that optional features subscribe to while they are enabled. Publishers iterate over `listeners` directly.

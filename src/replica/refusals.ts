@@ -1,5 +1,5 @@
-import { formatMebibytes } from '../format.ts'
-import type { LeaderHint } from '../errors.ts'
+import { formatMebibytes } from '../common/format.ts'
+import type { LeaderHint } from '../common/errors.ts'
 import type { RoleStatus } from '../raft/boundary.ts'
 import type { NodeId } from '../raft/types.ts'
 import { type ErrorDetail, refusal } from '../wire/errors/error-detail.ts'

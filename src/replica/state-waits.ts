@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../clock.ts'
+import type { Clock, Timer } from '../common/clock.ts'
 import type { ReplicaEvents } from './events.ts'
 
 const TOPICS = [

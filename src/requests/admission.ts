@@ -1,4 +1,4 @@
-import { sleep } from '../clock.ts'
+import { sleep } from '../common/clock.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { ErrorDetail } from '../wire/errors/error-detail.ts'
 import type { Callers } from './callers.ts'

@@ -1,4 +1,4 @@
-import { type Clock, timeOfDay } from '../clock.ts'
+import { type Clock, timeOfDay } from '../common/clock.ts'
 import type { AccessControl } from '../kv/access/access-control.ts'
 import {
   type CallerIdentity,
@@ -10,7 +10,7 @@ import {
 import type { RequiredPermissions } from '../kv/access/permissions.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Caller } from '../rpc/message-stream.ts'
-import { Priority, type Scheduler } from '../scheduler.ts'
+import { Priority, type Scheduler } from '../common/scheduler.ts'
 import { type Steps, Task } from '../watch/task.ts'
 import type { WatchGuard } from '../watch/watches.ts'
 import { type ErrorDetail, INTERNAL_ERROR, refusal } from '../wire/errors/error-detail.ts'

@@ -12,7 +12,7 @@ import type { Caller } from '../rpc/message-stream.ts'
 import { hashPassword, verifyPassword } from '../wire/access/access-control.ts'
 import { RENEWABLE_TOKEN_TTL_MS } from '../wire/access/token.ts'
 import { claimedExpiry, type ExternalTokens } from './issuers/external-tokens.ts'
-import { type Clock, systemClock, timeOfDay } from '../clock.ts'
+import { type Clock, systemClock, timeOfDay } from '../common/clock.ts'
 import { type CallersSource, tokenIn, TokenVerifier, type VerifiedToken } from './tokens/verifier.ts'
 
 /** The maximum number of cached results. */

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../clock.ts'
+import type { Clock, Timer } from '../common/clock.ts'
 import type { LocalRead } from '../replica/pending.ts'
 import { tooBusy } from '../replica/refusals.ts'
 import type { BudgetUser, ResponseBudget } from '../rpc/response-budget.ts'

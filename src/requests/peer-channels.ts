@@ -7,7 +7,7 @@ import { status } from '../rpc/status.ts'
 import type { CallStatus } from '../rpc/trailers.ts'
 import { type ErrorDetail, errorIn, refusal } from '../wire/errors/error-detail.ts'
 import type { UnaryMethod } from '../wire/services.ts'
-import { type Clock, systemClock } from '../clock.ts'
+import { type Clock, systemClock } from '../common/clock.ts'
 
 /** A channel to another node, over gRPC or a simulated network. */
 export type PeerChannel = Pick<Channel, 'address' | 'call' | 'close' | 'stream'>

@@ -1,5 +1,5 @@
-import { DurationHistogram } from '../clock.ts'
-import { GRPC_STATUS, type ErrorCode } from '../errors.ts'
+import { DurationHistogram } from '../common/clock.ts'
+import { GRPC_STATUS, type ErrorCode } from '../common/errors.ts'
 import type { ErrorDetail } from '../wire/errors/error-detail.ts'
 import { COMMANDS } from '../wire/commands/table.ts'
 

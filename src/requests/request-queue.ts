@@ -1,4 +1,4 @@
-import { KIB } from '../units.ts'
+import { KIB } from '../common/units.ts'
 import { commandSize } from '../wire/log/command.ts'
 import { WireError } from '../wire/encoding/protobuf.ts'
 import type { Command } from '../wire/types.ts'

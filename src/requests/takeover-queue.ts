@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../clock.ts'
+import type { Clock, Timer } from '../common/clock.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Request } from './request.ts'
 import { RequestQueue, sizeOfRequest } from './request-queue.ts'

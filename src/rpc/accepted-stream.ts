@@ -29,7 +29,7 @@ import {
   type Metadata,
 } from './trailers.ts'
 import { CountedCall } from './counted-call.ts'
-import type { ErrorHandler } from '../error-handler.ts'
+import type { ErrorHandler } from '../common/error-handler.ts'
 import { GuardedListener } from './guarded-listener.ts'
 
 const OK_STATUS: CallStatus = Object.freeze({ code: status.OK, details: '' })

@@ -1,5 +1,5 @@
 import { isIP } from 'node:net'
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../common/clock.ts'
 
 /** How long a hint applies, in milliseconds. Kubernetes caches DNS records for 30 seconds, possibly at two levels. */
 const HINT_TTL_MS = 120_000

@@ -1,4 +1,4 @@
-import { type Clock, systemClock } from '../clock.ts'
+import { type Clock, systemClock } from '../common/clock.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Http2Stream } from './http2/stream.ts'
 

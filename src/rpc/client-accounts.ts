@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net'
-import type { Clock, Timer } from '../clock.ts'
+import type { Clock, Timer } from '../common/clock.ts'
 import { CLIENT_NAME_HEADER, type ClientApi, MAX_CLIENT_NAME_LENGTH } from '../wire/admin/clients.ts'
 import type { Headers } from './http2/headers.ts'
 

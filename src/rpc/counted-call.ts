@@ -1,5 +1,5 @@
 import type { Span } from './tracer.ts'
-import { type ErrorHandler, rethrow } from '../error-handler.ts'
+import { type ErrorHandler, rethrow } from '../common/error-handler.ts'
 import type { StreamStatus } from './message-stream.ts'
 
 const NO_LISTENERS: readonly ((code: number) => void)[] = Object.freeze([])

@@ -9,7 +9,7 @@ import type { StreamStatus } from './message-stream.ts'
 import { status } from './status.ts'
 import { certificateOf } from './tls/certificate.ts'
 import { startTls, type DialTls } from './tls/dialer.ts'
-import { isConnectionRefused } from '../system-errors.ts'
+import { isConnectionRefused } from '../common/system-errors.ts'
 
 export interface DialOptions {
   /** Maximum size of a received message, in bytes. Default: no limit. */

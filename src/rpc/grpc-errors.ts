@@ -1,8 +1,8 @@
-import { GRPC_STATUS } from '../errors.ts'
+import { GRPC_STATUS } from '../common/errors.ts'
 import { encodeErrorDetail, ERROR_TRAILER, type ErrorDetail } from '../wire/errors/error-detail.ts'
 import { status } from './status.ts'
 import type { CallStatus } from './trailers.ts'
-import { INTERNAL_MESSAGE } from '../error-handler.ts'
+import { INTERNAL_MESSAGE } from '../common/error-handler.ts'
 
 /** Three trailers repeat the message, at up to six times its size in all, and some clients reject 8 KiB or more. */
 const MAX_MESSAGE_BYTES = 900

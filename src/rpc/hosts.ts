@@ -1,8 +1,8 @@
 import { lookup } from 'node:dns/promises'
 import { connect, isIP, isIPv6, type Socket } from 'node:net'
-import { systemClock, type Clock, type Timer } from '../clock.ts'
+import { systemClock, type Clock, type Timer } from '../common/clock.ts'
 import { AddressHints, type Hint } from './address-hints.ts'
-import { describeSocketError, isConnectionRefused } from '../system-errors.ts'
+import { describeSocketError, isConnectionRefused } from '../common/system-errors.ts'
 
 /** Delay before the next address is tried in parallel, in milliseconds (RFC 8305, section 5). */
 const ATTEMPT_DELAY_MS = 250

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../clock.ts'
+import type { Clock, Timer } from '../common/clock.ts'
 
 export interface KeepaliveOptions {
   /** A ping is sent after this long without traffic, in milliseconds. */

@@ -1,7 +1,7 @@
 import type { ClientAccount } from './client-accounts.ts'
 import { status } from './status.ts'
 import type { Span, TracedCaller } from './tracer.ts'
-import type { Diagnosis } from '../errors.ts'
+import type { Diagnosis } from '../common/errors.ts'
 import type { WriteTag } from '../wire/log/write-tag.ts'
 
 /**

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import type { Clock, Timer } from '../clock.ts'
+import type { Clock, Timer } from '../common/clock.ts'
 import { grpcError } from './grpc-errors.ts'
 import type { CallStatus } from './trailers.ts'
 

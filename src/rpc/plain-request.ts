@@ -6,8 +6,8 @@ import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
-import { INTERNAL_MESSAGE, type ErrorHandler } from '../error-handler.ts'
-import { AbortedError } from '../errors.ts'
+import { INTERNAL_MESSAGE, type ErrorHandler } from '../common/error-handler.ts'
+import { AbortedError } from '../common/errors.ts'
 import { NO_BYTES } from '../wire/encoding/protobuf.ts'
 
 /**

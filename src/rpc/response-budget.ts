@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../clock.ts'
+import type { Clock, Timer } from '../common/clock.ts'
 import { DEFAULT_BACKLOG_BYTES, type NodeBacklog } from './backlog.ts'
 
 /** In bytes. Only a simulation changes them. */

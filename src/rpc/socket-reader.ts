@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream'
-import { Priority, type Scheduler } from '../scheduler.ts'
+import { Priority, type Scheduler } from '../common/scheduler.ts'
 
 /**
  * Received bytes are processed in chunks of up to about a hundred small requests. Until V8 has optimized the code, those

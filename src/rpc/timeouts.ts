@@ -1,4 +1,4 @@
-import { timerDelay } from '../clock.ts'
+import { timerDelay } from '../common/clock.ts'
 
 /** The units of `grpc-timeout`, in milliseconds. */
 const UNITS: Readonly<Record<string, number>> = Object.freeze({

@@ -18,7 +18,7 @@ import { RESPONSE_HEADERS, OK_TRAILERS, trailersOnly, trailers, type CallStatus 
 import { refusalFor } from '../wire/errors/error-detail.ts'
 import type { TraceContext } from '../wire/exchange/trace-context.ts'
 import { CountedCall } from './counted-call.ts'
-import type { ErrorHandler } from '../error-handler.ts'
+import type { ErrorHandler } from '../common/error-handler.ts'
 import { NO_BYTES } from '../wire/encoding/protobuf.ts'
 
 type Bytes = Uint8Array

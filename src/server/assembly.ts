@@ -1,4 +1,4 @@
-import { type Clock, waitAtMost } from '../clock.ts'
+import { type Clock, waitAtMost } from '../common/clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import type { LoadedReplica } from '../replica/loading.ts'
 import { Replica } from '../replica/replica.ts'

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import type { DataAlarm } from '../health/findings.ts'
-import type { Clock, Timer } from '../clock.ts'
+import type { Clock, Timer } from '../common/clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { Scrubber } from '../replica/health/scrubber.ts'
 import { StateChecker } from '../replica/health/state-checker.ts'

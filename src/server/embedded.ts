@@ -1,9 +1,9 @@
 import type { Logger } from 'pino'
 import type { ImmediateLogin } from '../client/access/credentials.ts'
-import { systemClock, waitAtMost } from '../clock.ts'
+import { systemClock, waitAtMost } from '../common/clock.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
 import { SETTINGS } from '../config/settings.ts'
-import { ConfigurationError } from '../errors.ts'
+import { ConfigurationError } from '../common/errors.ts'
 import { type NodeOptions, type RunningNode, startNode as startServer } from './node.ts'
 import { openJoiner } from './open-joiner.ts'
 

@@ -1,7 +1,7 @@
 import type { ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js'
 import { HealthImplementation } from 'grpc-health-check'
 import { CONDITIONS, type ReadinessCheck, reasonOf } from '../health/conditions.ts'
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../common/clock.ts'
 import type { ReplicaView } from '../replica/replica.ts'
 import type { Server } from '../rpc/server.ts'
 import { findingsOf } from '../replica/health/conditions.ts'

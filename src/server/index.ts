@@ -15,5 +15,5 @@ export {
   DiskError,
   DiskFullError,
   NotReadyError,
-} from '../errors.ts'
-export { StopError, WrongDirectoryError } from '../errors.ts'
+} from '../common/errors.ts'
+export { StopError, WrongDirectoryError } from '../common/errors.ts'

@@ -4,7 +4,7 @@ import { callCluster, type CallRuntime, type Hello } from '../client/network/clu
 import { MAX_BALANCED_ATTEMPTS } from '../client/dispatch/addresses.ts'
 import type { Member } from '../client/admin/members.ts'
 import type { Connector } from '../client/network/runtime.ts'
-import { sleep } from '../clock.ts'
+import { sleep } from '../common/clock.ts'
 import { localAddressOf, withPort } from '../config/address.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
 import {
@@ -15,7 +15,7 @@ import {
   PermissionDeniedError,
   UnauthenticatedError,
   UnavailableError,
-} from '../errors.ts'
+} from '../common/errors.ts'
 import { Lineage } from '../kv/history/lineage.ts'
 import type { Standing } from '../replica/replica.ts'
 import { type ClusterToJoin, clusterToJoin, type DirectoryIdentity } from '../storage/identity.ts'

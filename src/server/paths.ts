@@ -3,7 +3,7 @@ import { join, resolve } from 'node:path'
 import type { NodeConfig } from '../config/config.ts'
 import { flagOf, TLS_SETTINGS, type SettingKey } from '../config/settings.ts'
 import { shellPath } from '../config/shell-path.ts'
-import { ConfigurationError } from '../errors.ts'
+import { ConfigurationError } from '../common/errors.ts'
 import { IDENTITY_FILE } from '../storage/identity.ts'
 
 /**

@@ -1,8 +1,8 @@
 import { type BalsaClient, clusterOf, depsOf } from '../client/client.ts'
 import type { Entry } from '../client/calls/results.ts'
 import type { Watch } from '../client/watches/watch.ts'
-import type { Clock } from '../clock.ts'
-import { UnavailableError } from '../errors.ts'
+import type { Clock } from '../common/clock.ts'
+import { UnavailableError } from '../common/errors.ts'
 import { MAX_REQUEST_ITEMS } from '../wire/keys/reads.ts'
 import {
   EMPTY_RECORD,

@@ -1,4 +1,4 @@
-import { type Clock, sleep } from '../clock.ts'
+import { type Clock, sleep } from '../common/clock.ts'
 import { EMPTY_RECORD, type RevisionRecord, revisionRecord } from '../wire/recovery/revision-record.ts'
 import { BATCH_BYTES } from './source.ts'
 

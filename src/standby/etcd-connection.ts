@@ -2,7 +2,7 @@ import { isIP } from 'node:net'
 import { checkServerIdentity } from 'node:tls'
 import type { Client, ClientDuplexStream, Metadata, ServiceError } from '@grpc/grpc-js'
 import { dialTls } from '../client/access/credentials.ts'
-import { type Clock, sleep, timeOfDay } from '../clock.ts'
+import { type Clock, sleep, timeOfDay } from '../common/clock.ts'
 import {
   CompactedError,
   isRateLimited,
@@ -10,7 +10,7 @@ import {
   ResourceExhaustedError,
   UnauthenticatedError,
   UnavailableError,
-} from '../errors.ts'
+} from '../common/errors.ts'
 import { errors } from '../api/etcd/errors.ts'
 import { loadEtcdProtos, type Method, methodsOf } from '../api/etcd/messages.ts'
 import { splitAddress } from '../rpc/dialed-connection.ts'

@@ -1,4 +1,4 @@
-import { CompactedError, InvalidArgumentError, UnavailableError } from '../errors.ts'
+import { CompactedError, InvalidArgumentError, UnavailableError } from '../common/errors.ts'
 import { MAX_REQUEST_BYTES } from '../wire/message-size.ts'
 import { EMPTY_RECORD, type RecordedChange, type RevisionRecord } from '../wire/recovery/revision-record.ts'
 import { keyString } from '../wire/keys/transaction.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../clock.ts'
-import { PermissionDeniedError, ResourceExhaustedError, UnavailableError } from '../errors.ts'
+import type { Clock } from '../common/clock.ts'
+import { PermissionDeniedError, ResourceExhaustedError, UnavailableError } from '../common/errors.ts'
 import type { EtcdRange } from '../api/etcd/messages.ts'
 import { keyAfter, prefixEnd } from '../wire/keys/range.ts'
 import type { RecordedLease, RevisionRecord } from '../wire/recovery/revision-record.ts'

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
-import type { Clock } from '../clock.ts'
-import { CompactedError, UnavailableError, ResourceExhaustedError } from '../errors.ts'
+import type { Clock } from '../common/clock.ts'
+import { CompactedError, UnavailableError, ResourceExhaustedError } from '../common/errors.ts'
 import { Level } from '../kv/feature-level.ts'
 import { missingLeases } from '../kv/replay.ts'
 import { belongsToSource } from '../kv/standby.ts'

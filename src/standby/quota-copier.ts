@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../common/clock.ts'
 import { Level } from '../kv/feature-level.ts'
 import { withCopiedQuotas } from '../kv/limit-changes.ts'
 import { startsWith } from '../kv/quota-meters.ts'

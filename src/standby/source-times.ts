@@ -1,4 +1,4 @@
-import { BalsaError } from '../errors.ts'
+import { BalsaError } from '../common/errors.ts'
 import { Level } from '../kv/feature-level.ts'
 import type { StateMachine } from '../kv/types.ts'
 import { hasChanges, type RevisionRecord, spansIn } from '../wire/recovery/revision-record.ts'

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
-import { type Clock, timeOfDay, sleep } from '../clock.ts'
-import { BalsaError, UnavailableError } from '../errors.ts'
+import { type Clock, timeOfDay, sleep } from '../common/clock.ts'
+import { BalsaError, UnavailableError } from '../common/errors.ts'
 import { Level } from '../kv/feature-level.ts'
 import { revisionAfter, revisionOfNow } from '../kv/succession.ts'
 import type { Replica } from '../replica/replica.ts'

@@ -1,4 +1,4 @@
-import { CompactedError, InvalidArgumentError, UnavailableError } from '../errors.ts'
+import { CompactedError, InvalidArgumentError, UnavailableError } from '../common/errors.ts'
 import { int63Of } from '../api/etcd/node.ts'
 import type { StateMachine } from '../kv/types.ts'
 import { isSame, kinshipOf, withAncestors } from '../wire/admin/kinship.ts'

@@ -1,6 +1,6 @@
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../common/clock.ts'
 import type { LogPosition, NodeId } from '../raft/types.ts'
-import { DamagedDataError, type OlderCopyError } from '../errors.ts'
+import { DamagedDataError, type OlderCopyError } from '../common/errors.ts'
 import { AddressFile, type AddressStore } from './address-file.ts'
 import { CrashCount } from './crash-count.ts'
 import { PeersFile } from './peers-file.ts'

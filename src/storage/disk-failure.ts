@@ -1,4 +1,10 @@
-import { DamagedDataError, DiskError, DiskFullError, StopError, WrongDirectoryError } from '../errors.ts'
+import {
+  DamagedDataError,
+  DiskError,
+  DiskFullError,
+  StopError,
+  WrongDirectoryError,
+} from '../common/errors.ts'
 
 /** The code and message of an operating system or LevelDB error, without abstract-level's wrapper. */
 interface Failure {

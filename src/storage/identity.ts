@@ -1,5 +1,5 @@
 import { createHash, randomBytes } from 'node:crypto'
-import { WrongDirectoryError } from '../errors.ts'
+import { WrongDirectoryError } from '../common/errors.ts'
 import { type Configuration, configurationOf, membersOf } from '../raft/configuration.ts'
 import type { NodeId } from '../raft/types.ts'
 import { configurationCodec } from '../wire/log/configuration.ts'

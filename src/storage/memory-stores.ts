@@ -1,4 +1,4 @@
-import { BrokenInvariantError } from '../errors.ts'
+import { BrokenInvariantError } from '../common/errors.ts'
 import {
   LOG_START,
   type HardState,

@@ -1,4 +1,4 @@
-import { OlderCopyError } from '../errors.ts'
+import { OlderCopyError } from '../common/errors.ts'
 import { decodeChecked, encodeChecked } from './checked-file.ts'
 import type { Disk } from './disk.ts'
 

@@ -1,4 +1,4 @@
-import { type Clock, DURATION_BOUNDS_MS, type DurationHistogram, type Timer } from '../clock.ts'
+import { type Clock, DURATION_BOUNDS_MS, type DurationHistogram, type Timer } from '../common/clock.ts'
 import { ACTIVITY_RETENTION_MS } from '../health/activity.ts'
 import type { NodeActivity } from '../wire/admin/cluster.ts'
 import { type MethodName, METHODS, type RequestMeter } from '../requests/request-meter.ts'

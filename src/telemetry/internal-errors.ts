@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../common/clock.ts'
 import { throttle } from '../transport/throttle.ts'
 
 /** A client may repeat a failing call thousands of times per second. */

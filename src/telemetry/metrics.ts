@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
 import type { Metric, Registry } from 'prom-client'
-import { DURATION_BOUNDS_MS, type DurationHistogram } from '../clock.ts'
+import { DURATION_BOUNDS_MS, type DurationHistogram } from '../common/clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { KV_LIMITS } from '../kv/limits.ts'
 import { CONDITIONS, isNodeCondition } from '../health/conditions.ts'

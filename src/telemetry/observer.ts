@@ -1,5 +1,5 @@
-import type { Clock } from '../clock.ts'
-import { type ErrorCode, GRPC_STATUS } from '../errors.ts'
+import type { Clock } from '../common/clock.ts'
+import { type ErrorCode, GRPC_STATUS } from '../common/errors.ts'
 import type { NodeId } from '../raft/types.ts'
 import type { Diagnosis } from './diagnosis.ts'
 import { roundMs, type SlowLog } from './slow-log.ts'

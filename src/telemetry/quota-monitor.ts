@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../common/clock.ts'
 import type { Replica } from '../replica/replica.ts'
 import { throttle } from '../transport/throttle.ts'
 import type { LimitMode, Quota } from '../wire/access/limits.ts'

@@ -1,7 +1,7 @@
 /** `balsa/testing`: a real cluster for your application's tests. See docs/test-clusters.md. */
 import { inspect } from 'node:util'
 import { checkOptions } from '../client/calls/arguments.ts'
-import { systemClock, sleep } from '../clock.ts'
+import { systemClock, sleep } from '../common/clock.ts'
 import {
   AbortedError,
   BalsaClient,

@@ -1,4 +1,4 @@
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../common/clock.ts'
 import type { AddressHints } from '../rpc/address-hints.ts'
 import type { DialOptions } from '../rpc/dialed-connection.ts'
 import { DialedStream } from '../rpc/client-stream.ts'

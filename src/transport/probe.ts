@@ -1,4 +1,4 @@
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../common/clock.ts'
 import type { Dial } from '../rpc/message-stream.ts'
 import { encodeHello, type Hello } from '../wire/peers/hello.ts'
 import { decodePeerFrame } from '../wire/peers/message.ts'

@@ -1,4 +1,4 @@
-import { type Clock, type Timer, nextTurn } from '../clock.ts'
+import { type Clock, type Timer, nextTurn } from '../common/clock.ts'
 import type { NodeId } from '../raft/types.ts'
 import type {
   Dial,

@@ -1,4 +1,4 @@
-import type { Clock } from '../clock.ts'
+import type { Clock } from '../common/clock.ts'
 
 /**
  * A rate limiter. Returns a function that returns true if the action is allowed now.

@@ -1,5 +1,5 @@
-import type { Clock, Timer } from '../clock.ts'
-import { KIB } from '../units.ts'
+import type { Clock, Timer } from '../common/clock.ts'
+import { KIB } from '../common/units.ts'
 import { comparePositions, type Delivery, type WatchPosition } from './pass.ts'
 
 /** Smaller deliveries of whole revisions are not counted. The limits of each stream cover them. */

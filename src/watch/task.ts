@@ -1,4 +1,4 @@
-import type { Priority, Scheduler } from '../scheduler.ts'
+import type { Priority, Scheduler } from '../common/scheduler.ts'
 
 /** The clock is only checked every this many steps, so that small jobs always finish in one turn. */
 const STEPS_PER_CHECK = 16

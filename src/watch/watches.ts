@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../clock.ts'
+import type { Clock, Timer } from '../common/clock.ts'
 import { notInheritedMessage } from '../kv/history/past.ts'
 import type { StateMachine } from '../kv/types.ts'
 import type { AccessControl } from '../kv/access/access-control.ts'
@@ -17,11 +17,11 @@ import {
 import { WatchBudget, type WatchOutput } from './budget.ts'
 import { WatchQuota } from './quota.ts'
 import { NEXT_TURN, type Steps, Task } from './task.ts'
-import { Priority, type Scheduler } from '../scheduler.ts'
-import { partitionPoint } from '../binary-search.ts'
+import { Priority, type Scheduler } from '../common/scheduler.ts'
+import { partitionPoint } from '../common/binary-search.ts'
 import type { CallerIdentity } from '../kv/access/identity.ts'
-import { type ErrorHandler, guarded } from '../error-handler.ts'
-import { StopError } from '../errors.ts'
+import { type ErrorHandler, guarded } from '../common/error-handler.ts'
+import { StopError } from '../common/errors.ts'
 
 /** A step for live watchers reads about this many bytes. */
 const LIVE_STEP_BYTES = 4 * 1024 * 1024

@@ -1,7 +1,7 @@
 import { getHeapStatistics } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import type { DurationHistogram } from '../clock.ts'
-import { MIB } from '../units.ts'
+import type { DurationHistogram } from '../common/clock.ts'
+import { MIB } from '../common/units.ts'
 
 /** A larger node has more room for garbage, and collecting its heap in one pause could cause an election. */
 const MAX_LIMIT_BYTES = 1024 * MIB

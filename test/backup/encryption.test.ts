@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { buffer } from 'node:stream/consumers'
 import { describe, it } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { DamagedDataError, InvalidArgumentError } from '../../src/errors.ts'
+import { DamagedDataError, InvalidArgumentError } from '../../src/common/errors.ts'
 import { generateIdentity, recipientOf } from '../../src/backup/age.ts'
 import { AGE, checkRecipients } from '../../src/backup/encryption.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { before, describe, it } from 'node:test'
-import { DamagedDataError, WrongDirectoryError } from '../../src/errors.ts'
+import { DamagedDataError, WrongDirectoryError } from '../../src/common/errors.ts'
 import { FORMAT_WITH_PACKS } from '../../src/kv/layout.ts'
 import { KvStateMachine } from '../../src/kv/state-machine.ts'
 import { readParts } from '../../src/backup/format.ts'

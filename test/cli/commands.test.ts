@@ -10,7 +10,7 @@ import {
   ResourceExhaustedError,
   TimeoutError,
   UnavailableError,
-} from '../../src/errors.ts'
+} from '../../src/common/errors.ts'
 import { entry, fakeWorld, type FakeOptions } from './support/fake-context.ts'
 import { promiseOf } from '../../src/client/calls/promise.ts'
 

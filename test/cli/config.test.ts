@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { ConfigurationError } from '../../src/errors.ts'
+import { ConfigurationError } from '../../src/common/errors.ts'
 import { resolveConfig, type ConfigSources } from '../../src/config/config.ts'
 import { SETTING_KEYS, SETTINGS, type SettingKey } from '../../src/config/settings.ts'
 import { nearest } from '../../src/config/spelling.ts'

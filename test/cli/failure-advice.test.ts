@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { explain, ImportError } from '../../src/cli/failure.ts'
-import { ResourceExhaustedError, TimeoutError, UnavailableError } from '../../src/errors.ts'
+import { ResourceExhaustedError, TimeoutError, UnavailableError } from '../../src/common/errors.ts'
 import { upgradeRequired } from '../../src/replica/refusals.ts'
 import { status } from '../../src/rpc/status.ts'
 import { unreachableError } from '../../src/requests/peer-channels.ts'

@@ -11,7 +11,7 @@ import { fakeWorld } from './support/fake-context.ts'
 import { explain, UsageError } from '../../src/cli/failure.ts'
 import { promiseOf } from '../../src/client/calls/promise.ts'
 import { dialTls } from '../../src/client/access/credentials.ts'
-import { InvalidArgumentError } from '../../src/errors.ts'
+import { InvalidArgumentError } from '../../src/common/errors.ts'
 import { readFileSync } from 'node:fs'
 
 function commandsBelow(command: Command): Command[] {

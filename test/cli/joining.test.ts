@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { it } from 'node:test'
 import { withCopiesNamed } from '../../src/cli/commands/cluster/joining.ts'
 import { resolveConfig } from '../../src/config/config.ts'
-import { DiskError, DiskFullError } from '../../src/errors.ts'
+import { DiskError, DiskFullError } from '../../src/common/errors.ts'
 import { SET_ASIDE_PREFIX } from '../../src/storage/private-directory.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 

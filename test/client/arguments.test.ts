@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { runInNewContext } from 'node:vm'
 import { BalsaClient } from '../../src/client/client.ts'
-import { InvalidArgumentError } from '../../src/errors.ts'
+import { InvalidArgumentError } from '../../src/common/errors.ts'
 import { FakeCluster, Outcome } from './support.ts'
 
 const MEBIBYTE = 1024 * 1024

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { OutcomeUnknownError, UnavailableError } from '../../src/errors.ts'
+import { OutcomeUnknownError, UnavailableError } from '../../src/common/errors.ts'
 import { error, FakeCluster, Outcome, warmCluster } from './support.ts'
 
 describe('backoff', () => {

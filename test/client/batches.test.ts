@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { checkLimits } from '../../src/client/calls/arguments.ts'
 import { deleteInBatches } from '../../src/client/keys/batches.ts'
 import type { Runtime } from '../../src/client/network/runtime.ts'
-import { sleep } from '../../src/clock.ts'
+import { sleep } from '../../src/common/clock.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { CompositeCall } from '../../src/client/calls/composite-call.ts'
 

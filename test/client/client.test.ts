@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Entry } from '../../src/client/calls/results.ts'
-import { AbortedError, UnavailableError } from '../../src/errors.ts'
+import { AbortedError, UnavailableError } from '../../src/common/errors.ts'
 import { FakeCluster, Outcome, result, warmCluster } from './support.ts'
 
 describe('BalsaClient', () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { AbortedError, OutcomeUnknownError } from '../../src/errors.ts'
+import { AbortedError, OutcomeUnknownError } from '../../src/common/errors.ts'
 import { FakeCluster, Outcome, warmCluster } from './support.ts'
 
 describe('close', () => {

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { callCluster, type ClusterCall, type Hello } from '../../src/client/network/cluster-call.ts'
 import { UnknownMethodError } from '../../src/client/network/refusals.ts'
 import { UnreachedError } from '../../src/client/network/unary-call.ts'
-import { sleep } from '../../src/clock.ts'
-import { PermissionDeniedError, UnauthenticatedError, UnavailableError } from '../../src/errors.ts'
+import { sleep } from '../../src/common/clock.ts'
+import { PermissionDeniedError, UnauthenticatedError, UnavailableError } from '../../src/common/errors.ts'
 import { ManualClock, Outcome } from '../support/manual-clock.ts'
 
 interface FakeNode {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { CompactedError, InvalidArgumentError } from '../../src/errors.ts'
+import { CompactedError, InvalidArgumentError } from '../../src/common/errors.ts'
 import { error, FakeCluster, Outcome, result } from './support.ts'
 
 describe('history through the client', () => {

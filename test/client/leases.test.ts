@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { BalsaError, OutcomeUnknownError } from '../../src/errors.ts'
+import { BalsaError, OutcomeUnknownError } from '../../src/common/errors.ts'
 import type { LeaseQuery } from '../../src/wire/keys/leases.ts'
 import { SkewedClock } from '../support/manual-clock.ts'
 import { type FakeNode, Outcome, result, warmCluster } from './support.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { WrongClusterError } from '../../src/errors.ts'
+import { WrongClusterError } from '../../src/common/errors.ts'
 import { FakeCluster, type FakeNode, Outcome } from './support.ts'
 
 /** Each node leads its own cluster, or shares one with the nodes that have the same cluster name. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Rng } from '../../campaigns/sim/engine/rng.ts'
-import { UnavailableError } from '../../src/errors.ts'
+import { UnavailableError } from '../../src/common/errors.ts'
 import { status } from '../../src/rpc/status.ts'
 import { watchResponse } from '../../src/wire/keys/watch.ts'
 import { FakeCluster, FakeNode, Outcome } from './support.ts'

@@ -9,7 +9,7 @@ import {
   SessionExpiredError,
   TimeoutError,
   UnavailableError,
-} from '../../src/errors.ts'
+} from '../../src/common/errors.ts'
 import { error, FakeCluster, Outcome, result, warmCluster } from './support.ts'
 
 describe('the outcome of a call', () => {

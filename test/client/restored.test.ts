@@ -7,7 +7,7 @@ import {
   RestoredError,
   UnavailableError,
   WrongClusterError,
-} from '../../src/errors.ts'
+} from '../../src/common/errors.ts'
 import { watchRequest, watchResponse } from '../../src/wire/keys/watch.ts'
 import { FakeCluster, Outcome, result, warmCluster } from './support.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { InvalidArgumentError } from '../../src/errors.ts'
+import { InvalidArgumentError } from '../../src/common/errors.ts'
 import type { Range } from '../../src/client/keys/scan.ts'
 import type { RangeQuery } from '../../src/wire/keys/range.ts'
 import { Replica } from '../kv/support.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { ClientSession } from '../../src/client/dispatch/session.ts'
-import { OutcomeUnknownError } from '../../src/errors.ts'
+import { OutcomeUnknownError } from '../../src/common/errors.ts'
 import { SkewedClock } from '../support/manual-clock.ts'
 import { error, FakeCluster, Outcome, result, warmCluster } from './support.ts'
 

@@ -4,7 +4,7 @@ import { DEFAULT_LIMITS } from '../../src/client/calls/arguments.ts'
 import { Namespace } from '../../src/client/calls/namespace.ts'
 import { toWireChange, type AccessControlChange } from '../../src/client/access/access-control.ts'
 import { type Operation, prepareTransaction } from '../../src/client/keys/transaction.ts'
-import { InvalidArgumentError } from '../../src/errors.ts'
+import { InvalidArgumentError } from '../../src/common/errors.ts'
 
 const namespace = new Namespace(DEFAULT_LIMITS)
 

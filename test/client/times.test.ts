@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it, mock } from 'node:test'
 import { queryTimes, TimesCall, type TimesSource } from '../../src/client/keys/times.ts'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { BalsaClient, InvalidArgumentError, type ReadOptions, TimeoutError } from '../../src/index.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { systemRuntime } from '../../src/client/network/system-runtime.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { OutcomeUnknownError, ResourceExhaustedError } from '../../src/errors.ts'
+import { OutcomeUnknownError, ResourceExhaustedError } from '../../src/common/errors.ts'
 import { status } from '../../src/rpc/status.ts'
 import type { ClientRequest } from '../../src/wire/exchange/frames.ts'
 import { Outcome, warmCluster } from './support.ts'

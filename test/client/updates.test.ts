@@ -4,8 +4,8 @@ import type { CallOptions } from '../../src/client/calls/arguments.ts'
 import type { Entry } from '../../src/client/calls/results.ts'
 import type { Runtime } from '../../src/client/network/runtime.ts'
 import { type UpdateCall, Updates } from '../../src/client/keys/updates.ts'
-import { sleep } from '../../src/clock.ts'
-import { TimeoutError } from '../../src/errors.ts'
+import { sleep } from '../../src/common/clock.ts'
+import { TimeoutError } from '../../src/common/errors.ts'
 import { ManualClock, Outcome } from '../support/manual-clock.ts'
 
 type Gate = (options: CallOptions) => Promise<void>

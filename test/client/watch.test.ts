@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { CompactedError, InvalidArgumentError } from '../../src/errors.ts'
+import { CompactedError, InvalidArgumentError } from '../../src/common/errors.ts'
 import type { Watch } from '../../src/client/watches/watch.ts'
 import { type WatchEvent, watchRequest, watchResponse } from '../../src/wire/keys/watch.ts'
 import { type FakeCluster, Outcome, warmCluster } from './support.ts'

@@ -17,7 +17,7 @@ import { MAX_BYTES as MAX_FAST_WRITE_BYTES } from '../../src/replica/writes/nile
 import { MAX_HELD_FACTOR, READER_ALLOWANCE_BYTES } from '../../src/rpc/backlog.ts'
 import { CONNECTION_LIMITS } from '../../src/rpc/http2/limits.ts'
 import { MAX_QUEUE_BYTES } from '../../src/transport/snapshots.ts'
-import { MIB } from '../../src/units.ts'
+import { MIB } from '../../src/common/units.ts'
 
 type FixedBuffer = {
   [Name in BufferName]: (typeof BUFFERS)[Name]['divisor'] extends 'fixed' ? Name : never

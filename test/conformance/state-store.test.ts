@@ -1,4 +1,4 @@
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { LevelStateStore, type LevelStateStoreOptions } from '../../src/storage/state/level-state-store.ts'
 import { MemoryStateStore } from '../../src/storage/memory-stores.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'

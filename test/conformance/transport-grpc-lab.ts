@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { connect, createServer, type AddressInfo, type Server as NetServer, type Socket } from 'node:net'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import type { NodeId } from '../../src/raft/types.ts'
 import { dialPeers, PEER_WINDOW_BYTES, peerDialOptions, peerKeepalive } from '../../src/transport/dialing.ts'
 import { StreamTransport } from '../../src/transport/stream-transport.ts'

@@ -1,4 +1,4 @@
-import { systemClock, type Clock } from '../../src/clock.ts'
+import { systemClock, type Clock } from '../../src/common/clock.ts'
 import { EntryKind, LOG_START, type NodeId } from '../../src/raft/types.ts'
 import type { Message } from '../../src/raft/messages.ts'
 import { sealEntries } from '../../src/wire/log/entry.ts'

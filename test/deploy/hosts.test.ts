@@ -7,7 +7,7 @@ import {
   DiskFullError,
   NotReadyError,
   OlderCopyError,
-} from '../../src/errors.ts'
+} from '../../src/common/errors.ts'
 import { resolveConfig } from '../../src/config/config.ts'
 import { readText, readYaml } from './support/manifests.ts'
 

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { LAYERS } from '../../.dependency-cruiser.mjs'
-import { Priority, TURN_LIMITS_MS } from '../../src/scheduler.ts'
+import { Priority, TURN_LIMITS_MS } from '../../src/common/scheduler.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { status } from '@grpc/grpc-js'
 import { ExitCode } from '../../src/cli/failure.ts'
-import * as errors from '../../src/errors.ts'
+import * as errors from '../../src/common/errors.ts'
 import { fakeWorld } from '../cli/support/fake-context.ts'
 
 const text = readFileSync(new URL('../../docs/errors.md', import.meta.url), 'utf8')

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { DamagedDataError } from '../../src/errors.ts'
+import { DamagedDataError } from '../../src/common/errors.ts'
 import { InvariantViolation } from '../../src/raft/assert.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import { bytes, changesOf, hashOf, put, Replica, restore, rowsOf } from './support.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { WrongDirectoryError } from '../../src/errors.ts'
+import { WrongDirectoryError } from '../../src/common/errors.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { decodeMeta, encodeMeta, META_KEY } from '../../src/kv/layout.ts'
 import { InapplicableEntryError } from '../../src/kv/state-machine.ts'

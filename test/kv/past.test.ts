@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { DamagedDataError } from '../../src/errors.ts'
+import { DamagedDataError } from '../../src/common/errors.ts'
 import type { KeyRecord, Operation } from '../../src/kv/types.ts'
 import { type ErrorDetail, refusal, refusalFor } from '../../src/wire/errors/error-detail.ts'
 import { RESPONSE_OVERHEAD_BYTES, readResultSize } from '../../src/wire/keys/reads.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { DamagedDataError } from '../../src/errors.ts'
+import { DamagedDataError } from '../../src/common/errors.ts'
 import { Level } from '../../src/kv/feature-level.ts'
 import { KV_LIMITS, type TimeLimits } from '../../src/kv/limits.ts'
 import { EntryKind } from '../../src/raft/types.ts'

@@ -4,7 +4,7 @@ import { buffer } from 'node:stream/consumers'
 import { describe, it } from 'node:test'
 import { catalogOf } from '../../src/backup/archive/catalog.ts'
 import { decodeSegment, encodeSegment } from '../../src/backup/archive/segment.ts'
-import { DamagedDataError, StopError } from '../../src/errors.ts'
+import { DamagedDataError, StopError } from '../../src/common/errors.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../src/wire/recovery/revision-record.ts'
 
 const NAME = 'changes-0000000000000007-0000000000000008-1798000000000-0123456789ab.seg'

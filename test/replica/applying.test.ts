@@ -6,7 +6,7 @@ import { sealEntries } from '../../src/wire/log/entry.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { endOf } from '../support/entries.ts'
 import { DriverFixture, RecordedWrite } from './support/driven.ts'
-import { Scheduler } from '../../src/scheduler.ts'
+import { Scheduler } from '../../src/common/scheduler.ts'
 
 function entries(count: number): readonly LogEntry[] {
   const { data } = new RecordedWrite('k')

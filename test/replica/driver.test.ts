@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { BrokenInvariantError, DiskError } from '../../src/errors.ts'
+import { BrokenInvariantError, DiskError } from '../../src/common/errors.ts'
 import { LOG_START } from '../../src/raft/types.ts'
 import {
   BURST_WRITES,

@@ -9,7 +9,7 @@ import { encodeCommand } from '../../src/wire/log/command.ts'
 import { bytes, LogMaker } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { DriverFixture, RecordedRead, RecordedWrite } from './support/driven.ts'
-import { Scheduler } from '../../src/scheduler.ts'
+import { Scheduler } from '../../src/common/scheduler.ts'
 
 /** Each turn deletes about 1000 keys. */
 const KEYS = 5000

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { DiskError } from '../../src/errors.ts'
+import { DiskError } from '../../src/common/errors.ts'
 import type { Replica } from '../../src/replica/replica.ts'
 import type { Database, DatabaseOptions } from '../../src/storage/disk.ts'
 import type { TransportHandler } from '../../src/transport/transport.ts'

@@ -10,7 +10,7 @@ import {
 } from '../../src/kv/access/identity.ts'
 import { ReplicaEvents } from '../../src/replica/events.ts'
 import { type CallGuard, CallGuards, type GuardPolicy, SWEEP_MS } from '../../src/requests/call-guard.ts'
-import { Scheduler } from '../../src/scheduler.ts'
+import { Scheduler } from '../../src/common/scheduler.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 
 /** A node with one user, whose token is authenticated as `identity`. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { LeaderHint } from '../../src/errors.ts'
+import type { LeaderHint } from '../../src/common/errors.ts'
 import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { INVALID_LOGIN, type CallerIdentity } from '../../src/kv/access/identity.ts'
 import type { Pending, PendingRead } from '../../src/replica/pending.ts'

@@ -4,7 +4,7 @@ import { PassThrough } from 'node:stream'
 import { describe, it } from 'node:test'
 import { type ClientAccount, ClientAccounts } from '../../src/rpc/client-accounts.ts'
 import { ManualClock } from '../support/manual-clock.ts'
-import { Scheduler, Priority } from '../../src/scheduler.ts'
+import { Scheduler, Priority } from '../../src/common/scheduler.ts'
 import { socketReader } from '../../src/rpc/socket-reader.ts'
 
 class FakeSocket extends EventEmitter {

@@ -4,7 +4,7 @@ import { constants, createServer as createHttp2Server, type ServerHttp2Stream } 
 import { connect, createServer, Socket, type AddressInfo, type Server as NetServer } from 'node:net'
 import { afterEach, describe, it } from 'node:test'
 import { status } from '@grpc/grpc-js'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { Hosts } from '../../src/rpc/hosts.ts'
 import { Keepalive } from '../../src/rpc/keepalive.ts'
 import type { StreamStatus } from '../../src/rpc/message-stream.ts'

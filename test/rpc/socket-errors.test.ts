@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { describeSocketError } from '../../src/system-errors.ts'
+import { describeSocketError } from '../../src/common/system-errors.ts'
 
 describe('a name that does not resolve', () => {
   it('may be a stopped container, unless it has a domain', () => {

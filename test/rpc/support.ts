@@ -1,7 +1,7 @@
 import { Client, credentials, type ClientDuplexStream } from '@grpc/grpc-js'
 import { DialedStream } from '../../src/rpc/client-stream.ts'
 import type { DialOptions } from '../../src/rpc/dialed-connection.ts'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { OpenConnections } from '../../src/rpc/open-connections.ts'
 import { Server, type ServerOptions } from '../../src/rpc/server.ts'
 import type { IncomingListener, IncomingStream, StreamStatus } from '../../src/rpc/message-stream.ts'

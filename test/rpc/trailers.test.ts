@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type ErrorCode, type ErrorReason, GRPC_STATUS, REASONS } from '../../src/errors.ts'
+import { type ErrorCode, type ErrorReason, GRPC_STATUS, REASONS } from '../../src/common/errors.ts'
 import { grpcError, internalStatus } from '../../src/rpc/grpc-errors.ts'
 import { Headers } from '../../src/rpc/http2/headers.ts'
 import { HeaderDecoder } from '../../src/rpc/http2/hpack.ts'

@@ -27,7 +27,7 @@ describe('the tests of a subject', () => {
   for (const [file, wanted, unwanted] of [
     ['src/raft/voting/deleted.ts', 'raft/liveness', 'kv/leases'],
     ['src/transport/grpc-transport.ts', 'transport/grpc-transport.slow', 'transport/peer-process.slow'],
-    ['src/errors.ts', 'cli/access/access-advice', 'scripts/gate'],
+    ['src/common/errors.ts', 'cli/access/access-advice', 'scripts/gate'],
     ['docs/jobs.md', 'docs/configuration', 'docs/tutorial.slow'],
     ['test/transport/peer-process.slow.test.ts', 'transport/peer-process.slow', 'transport/dialer'],
     ['test/support/temporary-directory.ts', 'scripts/gate', 'packages/packages'],

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
-import { DamagedDataError } from '../../src/errors.ts'
+import { DamagedDataError } from '../../src/common/errors.ts'
 import { BalsaClient } from '../../src/index.ts'
 import { KvStateMachine } from '../../src/kv/state-machine.ts'
 import { callUnary } from '../cluster/support/unary.ts'

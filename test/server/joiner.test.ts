@@ -7,7 +7,7 @@ import {
   ResourceExhaustedError,
   UnauthenticatedError,
   UnavailableError,
-} from '../../src/errors.ts'
+} from '../../src/common/errors.ts'
 import { Lineage } from '../../src/kv/history/lineage.ts'
 import { Joiner, type JoinerDeps, type JoiningNode } from '../../src/server/joiner.ts'
 import { clusterToJoin, newIdentity } from '../../src/storage/identity.ts'

@@ -7,7 +7,7 @@ import { buffer } from 'node:stream/consumers'
 import { describe, it, type TestContext } from 'node:test'
 import tls from 'node:tls'
 import { SocketMeter } from '../../src/server/socket-meter.ts'
-import { MIB } from '../../src/units.ts'
+import { MIB } from '../../src/common/units.ts'
 import { Authority } from '../support/tls/authority.ts'
 
 const host = '127.0.0.1'

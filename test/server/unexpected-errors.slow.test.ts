@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { describe, it } from 'node:test'
-import { systemClock, waitAtMost } from '../../src/clock.ts'
+import { systemClock, waitAtMost } from '../../src/common/clock.ts'
 import { Channel } from '../../src/rpc/channel.ts'
 import { InternalErrors } from '../../src/telemetry/internal-errors.ts'
 import { balsa } from '../cli/support/balsa.ts'

@@ -1,7 +1,7 @@
 // A process that appends to a data directory's log until it is killed. It prints a "try" line with the log's new end
 // before each append, and a matching "done" line after it.
 import { writeSync } from 'node:fs'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { openDataDirectory } from '../../src/storage/data-directory.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { commands, endOf, write } from '../support/entries.ts'

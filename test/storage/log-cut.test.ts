@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { DamagedDataError } from '../../src/errors.ts'
+import { DamagedDataError } from '../../src/common/errors.ts'
 import { LOG_START } from '../../src/raft/types.ts'
 import type { LogReset } from '../../src/raft/boundary.ts'
 import type { Database } from '../../src/storage/disk.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { crc32 } from 'node:zlib'
-import { DamagedDataError, DiskError, WrongDirectoryError } from '../../src/errors.ts'
+import { DamagedDataError, DiskError, WrongDirectoryError } from '../../src/common/errors.ts'
 import { encodeFeatureLevel, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { EntryKind, LOG_START } from '../../src/raft/types.ts'
 import type { Database, SlotFile } from '../../src/storage/disk.ts'

@@ -2,8 +2,13 @@ import assert from 'node:assert/strict'
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
-import { systemClock } from '../../src/clock.ts'
-import { DamagedDataError, StopError, UnavailableError, WrongDirectoryError } from '../../src/errors.ts'
+import { systemClock } from '../../src/common/clock.ts'
+import {
+  DamagedDataError,
+  StopError,
+  UnavailableError,
+  WrongDirectoryError,
+} from '../../src/common/errors.ts'
 import type { RecoveredLog } from '../../src/storage/log/log-store.ts'
 import { positionOf } from '../../src/storage/log/merge-writes.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { DamagedDataError } from '../../src/errors.ts'
+import { DamagedDataError } from '../../src/common/errors.ts'
 import { KvStateMachine } from '../../src/kv/state-machine.ts'
 import type { Disk } from '../../src/storage/disk.ts'
 import { LevelStateStore } from '../../src/storage/state/level-state-store.ts'

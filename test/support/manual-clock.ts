@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../src/clock.ts'
+import type { Clock, Timer } from '../../src/common/clock.ts'
 
 /** A clock that advances only when the test advances it. */
 export class ManualClock implements Clock {

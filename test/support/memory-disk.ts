@@ -1,4 +1,4 @@
-import { DiskError, WrongDirectoryError } from '../../src/errors.ts'
+import { DiskError, WrongDirectoryError } from '../../src/common/errors.ts'
 import { damaged } from '../../src/storage/disk-failure.ts'
 import type {
   Database,

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs'
 import type { BalsaClient } from '../../src/index.ts'
 import { CALLS, ENDLESS_CALLS } from './client-calls.ts'
 import { depsOf } from '../../src/client/client.ts'
-import { timeOfDay } from '../../src/clock.ts'
+import { timeOfDay } from '../../src/common/clock.ts'
 
 type Step = (client: BalsaClient) => Promise<unknown>
 

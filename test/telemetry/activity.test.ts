@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { DurationHistogram } from '../../src/clock.ts'
+import { DurationHistogram } from '../../src/common/clock.ts'
 import { RequestMeter } from '../../src/requests/request-meter.ts'
 import { ActivityRecorder } from '../../src/telemetry/activity.ts'
 import { invalid } from '../../src/wire/errors/error-detail.ts'

@@ -12,7 +12,7 @@ import {
   type ServerDuplexStream,
   type ServiceError,
 } from '@grpc/grpc-js'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { grpcFrame as framed } from '../../bench/etcd/h2load.ts'
 import { PREFIX_BYTES } from '../../src/rpc/message-framing.ts'
 import { helloTo, PEER_PROTOCOL } from '../../src/transport/hello.ts'

@@ -1,5 +1,5 @@
 import { connect, Socket } from 'node:net'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { Channel } from '../../src/rpc/channel.ts'
 import { Hosts } from '../../src/rpc/hosts.ts'
 import { TlsAcceptor } from '../../src/rpc/tls/acceptor.ts'

@@ -1,6 +1,6 @@
 // Runs a node as a process: `peer-process.ts ELECTION-MS ID PEER-ID PEER-ADDRESS`. It prints its port and echoes every
 // heartbeat. A line on standard input makes it close everything, and it exits only if nothing is left open.
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { dialPeers, peerDialOptions } from '../../src/transport/dialing.ts'
 import { StreamTransport } from '../../src/transport/stream-transport.ts'
 import { testServer } from '../rpc/support.ts'

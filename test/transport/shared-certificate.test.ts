@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { afterEach, before, describe, it } from 'node:test'
-import { systemClock } from '../../src/clock.ts'
+import { systemClock } from '../../src/common/clock.ts'
 import { Credentials } from '../../src/rpc/tls/credentials.ts'
 import { closeAll, closeLater } from '../rpc/support.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'

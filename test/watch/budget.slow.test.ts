@@ -9,8 +9,8 @@ import {
   type WatcherDeps,
 } from '../../src/api/etcd/watch.ts'
 import { concatParts, type OutgoingMessage, sizeOf } from '../../src/rpc/message-framing.ts'
-import { Scheduler } from '../../src/scheduler.ts'
-import { KIB, MIB } from '../../src/units.ts'
+import { Scheduler } from '../../src/common/scheduler.ts'
+import { KIB, MIB } from '../../src/common/units.ts'
 import { STALL_MS } from '../../src/watch/budget.ts'
 import { Watches } from '../../src/watch/watches.ts'
 import { bytes, Replica } from '../kv/support.ts'

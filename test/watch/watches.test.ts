@@ -7,7 +7,7 @@ import { type OpenWatch, PROGRESS_MS, Watches, type WatchGuard } from '../../src
 import { type WatchRequest, watchResponse } from '../../src/wire/keys/watch.ts'
 import { bytes, inherit, Replica } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
-import { Scheduler } from '../../src/scheduler.ts'
+import { Scheduler } from '../../src/common/scheduler.ts'
 
 /** A watch client that records what it was sent, such as `2 a=1`, or `@3` for progress up to revision 3. */
 class Client {

@@ -1,5 +1,5 @@
 import { journalPage } from '../../src/backup/archive/writer/journal-file.ts'
-import { DamagedDataError, WrongDirectoryError } from '../../src/errors.ts'
+import { DamagedDataError, WrongDirectoryError } from '../../src/common/errors.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { decodeFeatureLevel, encodeFeatureLevel } from '../../src/kv/feature-level.ts'
 import { decodeMeta, META_KEY, numberedKey, Prefix, SEAL_SIZE, sealedRecord } from '../../src/kv/layout.ts'

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { explain } from '../../src/cli/failure.ts'
 import { CircuitBreaker } from '../../src/client/dispatch/circuit-breaker.ts'
-import { systemClock } from '../../src/clock.ts'
-import { DIAGNOSES, type ErrorCode, GRPC_STATUS, UnavailableError } from '../../src/errors.ts'
+import { systemClock } from '../../src/common/clock.ts'
+import { DIAGNOSES, type ErrorCode, GRPC_STATUS, UnavailableError } from '../../src/common/errors.ts'
 import {
   EXPIRED_TOKEN,
   externalIdentity,

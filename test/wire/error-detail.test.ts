@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import * as errors from '../../src/errors.ts'
+import * as errors from '../../src/common/errors.ts'
 import {
   decodeErrorDetail,
   encodeErrorDetail,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { InvalidArgumentError } from '../../src/errors.ts'
+import { InvalidArgumentError } from '../../src/common/errors.ts'
 import { readHeldLocks } from '../../src/coordination/lock-holders.ts'
 import { permitsValue } from '../../src/coordination/lock-queue.ts'
 import { type Contender, MAX_LISTED, MAX_QUEUE_DEPTH } from '../../src/wire/admin/locks.ts'

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { setFlagsFromString } from 'node:v8'
-import { DurationHistogram } from '../../src/clock.ts'
+import { DurationHistogram } from '../../src/common/clock.ts'
 import { garbageLimit, processHeap } from '../../src/workarounds/garbage-limit.ts'
-import { MIB } from '../../src/units.ts'
+import { MIB } from '../../src/common/units.ts'
 
 /** Allocates 1 MiB in each turn, under a limit of 256 MiB. Returns the turns that collected. Sizes are in MiB. */
 function collections(

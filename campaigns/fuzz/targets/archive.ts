@@ -4,7 +4,7 @@ import type { Archive } from '../../../src/backup/archive/archive.ts'
 import { readMeta, summarizeBase } from '../../../src/backup/archive/base-format.ts'
 import type { Span } from '../../../src/backup/archive/catalog.ts'
 import { toFrame } from '../../../src/backup/archive/segment.ts'
-import { DamagedDataError, WrongDirectoryError } from '../../../src/errors.ts'
+import { DamagedDataError, WrongDirectoryError } from '../../../src/common/errors.ts'
 import type { Cipher } from '../../../src/backup/encryption.ts'
 import {
   EMPTY_RECORD,

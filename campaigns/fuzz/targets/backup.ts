@@ -6,7 +6,7 @@ import { encodeEncryptedBase, summarizeBase } from '../../../src/backup/archive/
 import { toFrame } from '../../../src/backup/archive/segment.ts'
 import { unpacked } from '../../../src/cli/backup/decryption.ts'
 import { UsageError } from '../../../src/cli/failure.ts'
-import { DamagedDataError, InvalidArgumentError, WrongDirectoryError } from '../../../src/errors.ts'
+import { DamagedDataError, InvalidArgumentError, WrongDirectoryError } from '../../../src/common/errors.ts'
 import { EMPTY_META, META_KEY, SEAL_SIZE, sealedRecord } from '../../../src/kv/layout.ts'
 import { readBackup } from '../../../src/backup/content.ts'
 import { AGE } from '../../../src/backup/encryption.ts'
@@ -120,7 +120,7 @@ const encrypted: Target = {
     'cli/backup/decompression.ts',
     'backup/age.ts',
     'backup/archive/base-format.ts',
-    'text.ts',
+    'common/text.ts',
   ],
   isAsync: true,
   async seeds() {

@@ -1,4 +1,4 @@
-import { DiskError } from '../../../src/errors.ts'
+import { DiskError } from '../../../src/common/errors.ts'
 import type {
   Database,
   DatabaseBatch,

@@ -1,4 +1,4 @@
-import { WrongDirectoryError } from '../../../src/errors.ts'
+import { WrongDirectoryError } from '../../../src/common/errors.ts'
 import { damaged, openFailure, writeFailure } from '../../../src/storage/disk-failure.ts'
 import type { Database, DatabaseOptions, DiskSpace, SlotFile } from '../../../src/storage/disk.ts'
 import type { DiskWithCopy } from '../../../src/storage/recovery/copy.ts'

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../../src/clock.ts'
+import type { Clock, Timer } from '../../../src/common/clock.ts'
 import { type Event, type Events, TIME_UNIT_MS } from './events.ts'
 
 /**

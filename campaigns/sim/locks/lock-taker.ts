@@ -1,5 +1,5 @@
 import type { Lock } from '../../../src/client/locks/locks.ts'
-import { BalsaError, type ErrorCode } from '../../../src/errors.ts'
+import { BalsaError, type ErrorCode } from '../../../src/common/errors.ts'
 import { MAX_TTL_MS } from '../workload/lease-holder.ts'
 import { Contender } from './contender.ts'
 import type { Grant, WatchedLock } from './watched-lock.ts'

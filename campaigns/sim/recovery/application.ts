@@ -1,6 +1,6 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import type { AccessControlChange } from '../../../src/client/access/access-control.ts'
-import { BalsaError } from '../../../src/errors.ts'
+import { BalsaError } from '../../../src/common/errors.ts'
 import { ROOT } from '../../../src/kv/access/access-control.ts'
 import type { Dial } from '../../../src/rpc/message-stream.ts'
 import { clientAddress } from '../engine/addresses.ts'

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
 import type { Content } from '../../../src/backup/archive/stores/object-store.ts'
-import { DamagedDataError, InvalidArgumentError } from '../../../src/errors.ts'
+import { DamagedDataError, InvalidArgumentError } from '../../../src/common/errors.ts'
 import type { Cipher } from '../../../src/backup/encryption.ts'
 
 const MAC_BYTES = 32

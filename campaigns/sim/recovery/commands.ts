@@ -1,4 +1,4 @@
-import { BalsaError } from '../../../src/errors.ts'
+import { BalsaError } from '../../../src/common/errors.ts'
 import type { Process } from '../engine/process.ts'
 import { isDiskFailure } from '../node.ts'
 import type { Cluster } from './cluster.ts'

@@ -8,7 +8,7 @@ import {
   type ObjectStore,
   type StoredObject,
 } from '../../../src/backup/archive/stores/object-store.ts'
-import { UnavailableError } from '../../../src/errors.ts'
+import { UnavailableError } from '../../../src/common/errors.ts'
 import type { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
 import { SIMULATED_CIPHER } from './cipher.ts'

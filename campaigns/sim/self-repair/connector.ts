@@ -1,7 +1,7 @@
 import { callRuntime } from '../../../src/client/network/cluster-call.ts'
 import type { Connector } from '../../../src/client/network/runtime.ts'
 import { UnreachedError } from '../../../src/client/network/unary-call.ts'
-import { UnavailableError } from '../../../src/errors.ts'
+import { UnavailableError } from '../../../src/common/errors.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import type { JoinerDeps } from '../../../src/server/joiner.ts'
 import type { StatusResponse } from '../../../src/wire/admin/cluster.ts'

@@ -1,4 +1,4 @@
-import { JobNotRecordedError } from '../../../src/errors.ts'
+import { JobNotRecordedError } from '../../../src/common/errors.ts'
 import { Rng } from '../engine/rng.ts'
 import { createClient } from '../workload/library.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'

@@ -1,5 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import { BalsaError, OutOfBoundsError } from '../../../src/errors.ts'
+import { BalsaError, OutOfBoundsError } from '../../../src/common/errors.ts'
 import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
 import type { LedgerChange } from '../ledger-types.ts'

@@ -1,4 +1,4 @@
-import { MIB } from '../../../src/units.ts'
+import { MIB } from '../../../src/common/units.ts'
 import { AMPLE_SPACE } from '../engine/disk.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Fault, PlannedFault } from '../faults/fault.ts'

@@ -1,5 +1,5 @@
 import type { NodeId } from '../../../src/raft/types.ts'
-import { GIB } from '../../../src/units.ts'
+import { GIB } from '../../../src/common/units.ts'
 
 export const FEATURES = Object.freeze([
   'access-control',

@@ -1,4 +1,4 @@
-import { BalsaError } from '../../../src/errors.ts'
+import { BalsaError } from '../../../src/common/errors.ts'
 import { status } from '../../../src/rpc/status.ts'
 import { waiterKey } from '../../../src/coordination/lock-transactions.ts'
 import { NO_BYTES } from '../../../src/wire/encoding/protobuf.ts'

@@ -1,4 +1,4 @@
-import { BalsaError } from '../../../src/errors.ts'
+import { BalsaError } from '../../../src/common/errors.ts'
 import { runMicrotasks } from '../engine/microtasks.ts'
 import { Process } from '../engine/process.ts'
 import type { World } from '../world.ts'

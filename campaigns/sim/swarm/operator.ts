@@ -1,6 +1,6 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import { indexBudgetsFor } from '../../../src/config/memory.ts'
-import { BalsaError } from '../../../src/errors.ts'
+import { BalsaError } from '../../../src/common/errors.ts'
 import type { ConditionKind } from '../../../src/health/conditions.ts'
 import { AMPLE_SPACE } from '../engine/disk.ts'
 import { Process } from '../engine/process.ts'

@@ -1,6 +1,6 @@
 import { type BalsaClient, depsOf } from '../../../src/client/client.ts'
 import type { CallBody } from '../../../src/client/dispatch/calls.ts'
-import type { BalsaError } from '../../../src/errors.ts'
+import type { BalsaError } from '../../../src/common/errors.ts'
 
 /** Observes a client's requests, so that the checks hold the library only to what the cluster has told it. */
 export class RequestLog {

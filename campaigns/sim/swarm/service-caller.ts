@@ -1,5 +1,5 @@
 import type { Lease } from '../../../src/client/leases/leases.ts'
-import { BalsaError } from '../../../src/errors.ts'
+import { BalsaError } from '../../../src/common/errors.ts'
 import { type ErrorDetail, errorIn, toError } from '../../../src/wire/errors/error-detail.ts'
 import { waiterKey } from '../../../src/coordination/lock-transactions.ts'
 import { NO_BYTES } from '../../../src/wire/encoding/protobuf.ts'

@@ -1,5 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import { BalsaError } from '../../../src/errors.ts'
+import { BalsaError } from '../../../src/common/errors.ts'
 import { KV_LIMITS } from '../../../src/kv/limits.ts'
 import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'

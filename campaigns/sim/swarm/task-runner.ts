@@ -1,6 +1,6 @@
 import type { OnceResult } from '../../../src/client/jobs/once.ts'
 import { type Mirror, waitForRevision } from '../../../src/client/watches/mirror.ts'
-import { AbortedError, BalsaError } from '../../../src/errors.ts'
+import { AbortedError, BalsaError } from '../../../src/common/errors.ts'
 import { expectDeadHolderExpiry } from './expiry-bound.ts'
 import type { Swarm } from './swarm.ts'
 import type { WorldView } from '../world-view.ts'

@@ -1,5 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import { BalsaError } from '../../../src/errors.ts'
+import { BalsaError } from '../../../src/common/errors.ts'
 import type { IncomingStream } from '../../../src/rpc/message-stream.ts'
 import { decodeClientFrame, encodeServerHello } from '../../../src/wire/exchange/frames.ts'
 import { withAncestors } from '../../../src/wire/admin/kinship.ts'

@@ -1,6 +1,6 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import type { Entry } from '../../../src/client/calls/results.ts'
-import { BalsaError } from '../../../src/errors.ts'
+import { BalsaError } from '../../../src/common/errors.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import type { WorldView } from '../world-view.ts'

@@ -1,6 +1,11 @@
 import type { OnceResult } from '../../../src/client/jobs/once.ts'
 import type { Lock } from '../../../src/client/locks/locks.ts'
-import { BalsaError, JobNotRecordedError, LockLostError, TaskStoppedError } from '../../../src/errors.ts'
+import {
+  BalsaError,
+  JobNotRecordedError,
+  LockLostError,
+  TaskStoppedError,
+} from '../../../src/common/errors.ts'
 import type { Process } from '../engine/process.ts'
 import type { SimulatedAccess } from './access.ts'
 import type { WorldView } from '../world-view.ts'

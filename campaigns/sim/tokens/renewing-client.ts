@@ -1,6 +1,6 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import { refusesToken } from '../../../src/client/access/credentials.ts'
-import { BalsaError, CompactedError } from '../../../src/errors.ts'
+import { BalsaError, CompactedError } from '../../../src/common/errors.ts'
 import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
 import { describeChange, describeExpected, ExpectedChanges } from '../workload/expected-changes.ts'

@@ -1,4 +1,4 @@
-import type { Clock } from '../../../src/clock.ts'
+import type { Clock } from '../../../src/common/clock.ts'
 import type { Rng } from '../engine/rng.ts'
 
 /**

@@ -1,6 +1,6 @@
 import { type BalsaClient, depsOf } from '../../../src/client/client.ts'
 import type { Lease } from '../../../src/client/leases/leases.ts'
-import { BalsaError } from '../../../src/errors.ts'
+import { BalsaError } from '../../../src/common/errors.ts'
 import { Rng } from '../engine/rng.ts'
 import { Process } from '../engine/process.ts'
 import type { LedgerChange } from '../ledger-types.ts'

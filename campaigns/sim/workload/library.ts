@@ -1,5 +1,5 @@
 import { BalsaClient, type ClientOptions } from '../../../src/client/client.ts'
-import { UnavailableError } from '../../../src/errors.ts'
+import { UnavailableError } from '../../../src/common/errors.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import type { Dial } from '../../../src/rpc/message-stream.ts'
 import { exchangeMethod, watchMethod } from '../../../src/wire/services.ts'

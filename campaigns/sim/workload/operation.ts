@@ -1,6 +1,6 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import type { Entry } from '../../../src/client/calls/results.ts'
-import { BalsaError } from '../../../src/errors.ts'
+import { BalsaError } from '../../../src/common/errors.ts'
 
 export type Condition =
   { readonly value: string } | { readonly modRevision: number } | { readonly absent: true }

@@ -1,7 +1,7 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import type { Change } from '../../../src/client/calls/results.ts'
 import type { Watch } from '../../../src/client/watches/watch.ts'
-import { CompactedError } from '../../../src/errors.ts'
+import { CompactedError } from '../../../src/common/errors.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
 import type { WorldView } from '../world-view.ts'

@@ -1,6 +1,6 @@
 import type { Metadata, ServerWritableStream } from '@grpc/grpc-js'
-import type { Clock } from '../../clock.ts'
-import { BalsaError, DamagedDataError, UnavailableError, StopError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { BalsaError, DamagedDataError, UnavailableError, StopError } from '../../common/errors.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { detailFrom, refusal, toError } from '../../wire/errors/error-detail.ts'
 import type { BackupHead, BackupResponse } from '../../wire/admin/cluster.ts'

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import { ADMIN_ONLY, ANY_USER } from '../../kv/access/permissions.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { Members } from '../../replica/membership/members.ts'

@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import {
   transferRequest,
   transferResponse,

@@ -28,7 +28,7 @@ import {
 } from '../../wire/admin/usage.ts'
 import type { Method, Request } from '../../requests/request.ts'
 import type { Router } from '../../requests/router.ts'
-import { guarded } from '../../error-handler.ts'
+import { guarded } from '../../common/error-handler.ts'
 
 /** The time that a call from within this node waits for a leader beyond an election, in milliseconds. */
 const LEADER_WAIT_MS = 1000

@@ -1,4 +1,4 @@
-import { BalsaError, StopError } from '../../errors.ts'
+import { BalsaError, StopError } from '../../common/errors.ts'
 import { notLeader } from '../../replica/refusals.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { detailFrom, type ErrorDetail, refusal } from '../../wire/errors/error-detail.ts'

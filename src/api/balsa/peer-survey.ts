@@ -1,4 +1,4 @@
-import { type Clock, waitAtMost } from '../../clock.ts'
+import { type Clock, waitAtMost } from '../../common/clock.ts'
 import { PEER_STATUS_TIMEOUT_MS } from '../../health/missing-status.ts'
 import type { StatusResponse } from '../../wire/admin/cluster.ts'
 import type { ReadStatus } from './cluster-service.ts'

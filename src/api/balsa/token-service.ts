@@ -12,7 +12,7 @@ import {
 } from '../../wire/unary/access-control.ts'
 import type { Callers } from '../../requests/callers.ts'
 import type { TokenSigner } from '../../requests/tokens/signer.ts'
-import { type Clock, timeOfDay } from '../../clock.ts'
+import { type Clock, timeOfDay } from '../../common/clock.ts'
 
 interface TokenServiceDeps {
   /** The current users, and the reason, if any, why this node's copy cannot be trusted. */

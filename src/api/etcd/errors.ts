@@ -1,5 +1,5 @@
 import { status } from '../../rpc/status.ts'
-import type { ErrorReason } from '../../errors.ts'
+import type { ErrorReason } from '../../common/errors.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 
 /** An error worded exactly as in etcd, whose clients compare both the code and the text. */

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { type RequiredPermissions, ANY_USER } from '../../kv/access/permissions.ts'

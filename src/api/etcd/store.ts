@@ -12,7 +12,7 @@ import type { CommandResult, Operation } from '../../wire/types.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 import { EtcdError, errorOf, errors } from './errors.ts'
 import { TokenRenewer } from './token-renewer.ts'
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import { STALE_NODE } from '../../replica/refusals.ts'
 import { LEADER_WAIT_MS } from '../../requests/resender.ts'
 

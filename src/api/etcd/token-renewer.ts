@@ -3,7 +3,7 @@ import type { Callers } from '../../requests/callers.ts'
 import { RENEWABLE_TOKEN_TTL_MS } from '../../wire/access/token.ts'
 import type { ReadResponse, ReadRequest } from '../../wire/keys/reads.ts'
 import type { CommandResult, Operation } from '../../wire/types.ts'
-import { type Clock, timeOfDay } from '../../clock.ts'
+import { type Clock, timeOfDay } from '../../common/clock.ts'
 
 /** A token in use is renewed at this interval. */
 const RENEW_INTERVAL_MS = 5 * 60_000

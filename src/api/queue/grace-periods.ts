@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../clock.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
 
 /**
  * How long a waiter keeps its place after its connection breaks, in milliseconds. It covers gRPC's first three attempts

@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import type { Replica } from '../../replica/replica.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'

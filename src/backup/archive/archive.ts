@@ -1,6 +1,6 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { posix } from 'node:path'
-import { DamagedDataError, InvalidArgumentError } from '../../errors.ts'
+import { DamagedDataError, InvalidArgumentError } from '../../common/errors.ts'
 import { Level } from '../../kv/feature-level.ts'
 import type { Meta } from '../../kv/layout.ts'
 import { abbreviateKey, AGE, type Cipher } from '../encryption.ts'

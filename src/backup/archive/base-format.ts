@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { WrongDirectoryError } from '../../errors.ts'
+import { WrongDirectoryError } from '../../common/errors.ts'
 import { decodeMeta, type Meta } from '../../kv/layout.ts'
 import { damagedBackup, readParts } from '../format.ts'
 import type { Content } from './stores/object-store.ts'

@@ -1,9 +1,9 @@
-import { DamagedDataError } from '../../errors.ts'
+import { DamagedDataError } from '../../common/errors.ts'
 import { Level } from '../../kv/feature-level.ts'
 import type { Archive } from './archive.ts'
 import { type Base, type Catalog, isEncrypted, type Segment } from './catalog.ts'
 import { MissingObjectError } from './stores/object-store.ts'
-import { MIB } from '../../units.ts'
+import { MIB } from '../../common/units.ts'
 
 // An object is deleted only after its replacement is stored, so everything here can safely be interrupted or run
 // concurrently.

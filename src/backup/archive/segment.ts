@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { BrokenInvariantError, DamagedDataError, WrongDirectoryError } from '../../errors.ts'
+import { BrokenInvariantError, DamagedDataError, WrongDirectoryError } from '../../common/errors.ts'
 import { MAX_MESSAGE_BYTES } from '../../wire/message-size.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'
 import { revisionRecord, type RevisionRecord } from '../../wire/recovery/revision-record.ts'

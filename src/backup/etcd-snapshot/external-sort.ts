@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { Reader, Writer } from '../../wire/encoding/protobuf.ts'
 import type { Scratch, ScratchFile } from './scratch.ts'
-import { partitionPoint } from '../../binary-search.ts'
+import { partitionPoint } from '../../common/binary-search.ts'
 
 export type Entry = readonly [key: Buffer, value: Uint8Array]
 

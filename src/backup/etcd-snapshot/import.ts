@@ -1,5 +1,5 @@
 import { crc32 } from 'node:zlib'
-import { ConfigurationError } from '../../errors.ts'
+import { ConfigurationError } from '../../common/errors.ts'
 import { Level } from '../../kv/feature-level.ts'
 import { EMPTY_META, encodeMeta, META_KEY, numberedKey, Prefix, sealedRecord } from '../../kv/layout.ts'
 import { encodeLease, Lease } from '../../kv/leases.ts'

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import type { FileHandle } from 'node:fs/promises'
 import { setImmediate } from 'node:timers/promises'
-import { DamagedDataError } from '../../errors.ts'
+import { DamagedDataError } from '../../common/errors.ts'
 import { BitSet } from '../../kv/index/bit-set.ts'
 import { KeyIndex } from '../../kv/index/key-index.ts'
 import { MAX_FIRST_REVISION } from '../../kv/succession.ts'

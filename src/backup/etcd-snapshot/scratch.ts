@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { type FileHandle, open, unlink } from 'node:fs/promises'
 import { join } from 'node:path'
-import { DiskError, DiskFullError } from '../../errors.ts'
+import { DiskError, DiskFullError } from '../../common/errors.ts'
 import { writeFailure } from '../../storage/disk-failure.ts'
 import { SpaceProbe } from '../../storage/disk-space.ts'
 import { PRIVATE_FILE_MODE } from '../../storage/private-directory.ts'

@@ -7,7 +7,7 @@ import type { BackupSummary } from '../../backup/content.ts'
 import type { CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { standardInput } from '../input/standard-input.ts'
-import { reasonOf } from '../../system-errors.ts'
+import { reasonOf } from '../../common/system-errors.ts'
 
 /** A backup opened for reading. */
 export interface BackupSource {

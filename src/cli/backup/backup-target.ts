@@ -12,7 +12,7 @@ import { syncDirectory } from '../../storage/sync.ts'
 import { resolveLink } from './files.ts'
 import { write, type CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
-import { reasonOf } from '../../system-errors.ts'
+import { reasonOf } from '../../common/system-errors.ts'
 
 /** Interval between attempts to open a named pipe that has no reader yet. */
 const PIPE_POLL_MS = 100

@@ -1,7 +1,7 @@
 import { pipeline, Readable } from 'node:stream'
 import { crc32, createGunzip } from 'node:zlib'
 import type { Entry, ZipFile } from 'yauzl'
-import { DamagedDataError } from '../../errors.ts'
+import { DamagedDataError } from '../../common/errors.ts'
 import { type BackupSource, openSeekable, peek } from './backup-file.ts'
 import { UsageError } from '../failure.ts'
 

@@ -1,6 +1,6 @@
-import { DamagedDataError } from '../../errors.ts'
+import { DamagedDataError } from '../../common/errors.ts'
 import { AGE } from '../../backup/encryption.ts'
-import { TextError, TextReader } from '../../text.ts'
+import { TextError, TextReader } from '../../common/text.ts'
 import { type BackupSource, peek } from './backup-file.ts'
 import { decompressed } from './decompression.ts'
 

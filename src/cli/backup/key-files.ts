@@ -1,7 +1,7 @@
 import { createReadStream, existsSync } from 'node:fs'
 import { Option } from 'commander'
 import { abbreviateKey, checkRecipients, identityProblem, recipientProblem } from '../../backup/encryption.ts'
-import { decodeText } from '../../text.ts'
+import { decodeText } from '../../common/text.ts'
 import type { CliContext } from '../context.ts'
 import { isEncrypted } from './decryption.ts'
 import { UsageError } from '../failure.ts'

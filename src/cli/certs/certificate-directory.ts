@@ -13,7 +13,7 @@ import { makePrivateDirectory, PRIVATE_FILE_MODE } from '../../storage/private-d
 import { UsageError } from '../failure.ts'
 import { Authority } from './authority.ts'
 import { CLIENT_PREFIX, normalizeHost, type Subject } from './subject.ts'
-import { reasonOf } from '../../system-errors.ts'
+import { reasonOf } from '../../common/system-errors.ts'
 
 const DAY_MS = 86_400_000
 const CA_VALIDITY_DAYS = 3650

@@ -5,7 +5,7 @@ import { isProcessAlive, pidFromStatus } from '../../tools/chaos/local/processes
 import type { ClusterStatus } from '../../client/admin/status.ts'
 import { parseAddress } from '../../config/address.ts'
 import { UsageError } from '../failure.ts'
-import { reasonOf } from '../../system-errors.ts'
+import { reasonOf } from '../../common/system-errors.ts'
 
 /** A node in `DIR/cluster.json`, which scripts read. */
 export interface ClusterFileNode {

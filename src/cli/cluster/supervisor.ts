@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { isProcessAlive } from '../../tools/chaos/local/processes.ts'
 import type { NodeLayout } from './layout.ts'
 import { lastError, logSize } from './log-tail.ts'
-import { reasonOf } from '../../system-errors.ts'
+import { reasonOf } from '../../common/system-errors.ts'
 
 /** An unexpected node exit. */
 export interface NodeDeath {

@@ -4,7 +4,7 @@ import type { ReadOptions } from '../../client/calls/arguments.ts'
 import type { RolePermission } from '../../client/access/access-control.ts'
 import { jobIdOf } from '../../client/jobs/admin.ts'
 import type { Range } from '../../client/keys/scan.ts'
-import { PermissionDeniedError } from '../../errors.ts'
+import { PermissionDeniedError } from '../../common/errors.ts'
 import type { CliClient, CliContext } from '../context.ts'
 import { globalOptions } from '../global-options.ts'
 

@@ -2,11 +2,11 @@ import { isUtf8 } from 'node:buffer'
 import { createReadStream } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { shellPath } from '../../config/shell-path.ts'
-import { TextError, decodeText, encodingOf, TextReader } from '../../text.ts'
+import { TextError, decodeText, encodingOf, TextReader } from '../../common/text.ts'
 import type { CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { readStandardInput, standardInput } from './standard-input.ts'
-import { reasonOf } from '../../system-errors.ts'
+import { reasonOf } from '../../common/system-errors.ts'
 
 /** The name to use for a text source in messages. */
 export function sourceName(path: string): string {

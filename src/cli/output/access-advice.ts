@@ -1,4 +1,4 @@
-import { type Diagnosis, diagnosisOf } from '../../errors.ts'
+import { type Diagnosis, diagnosisOf } from '../../common/errors.ts'
 
 /** Advice for when a node is reachable, but TLS or authentication fails. */
 const ADVICE: Readonly<Partial<Record<Diagnosis, string>>> = Object.freeze({

@@ -5,7 +5,7 @@ import type {
   HotKeyClient,
   SlowRequest,
 } from '../../client/admin/client-report.ts'
-import { formatBytes, formatCount, formatDuration } from '../../format.ts'
+import { formatBytes, formatCount, formatDuration } from '../../common/format.ts'
 import { formatMetric, loadAmong } from '../../health/activity.ts'
 import { type ClientGroup, groupConnections, groupOf, withoutPort } from '../../health/client-groups.ts'
 import { fitColumns, type FittedColumn } from './columns.ts'

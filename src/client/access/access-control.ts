@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 import type { KeyRange } from '../../wire/keys/range.ts'
 import {

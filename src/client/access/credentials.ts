@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { createSecureContext, type SecureContext } from 'node:tls'
-import { diagnosisOf, InvalidArgumentError, UnauthenticatedError } from '../../errors.ts'
+import { diagnosisOf, InvalidArgumentError, UnauthenticatedError } from '../../common/errors.ts'
 import { type DialTls, PROTOCOL_OPTIONS } from '../../rpc/tls/dialer.ts'
 import { certificatesIn, privateKeyIn, textOf } from '../../rpc/tls/pem.ts'
 import { CLIENT_NAME_HEADER, MAX_CLIENT_NAME_LENGTH } from '../../wire/admin/clients.ts'

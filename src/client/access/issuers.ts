@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 import { certificatesIn } from '../../rpc/tls/pem.ts'
 import { type Issuer, NO_ISSUER, bindingProblem, type ClaimRule } from '../../wire/access/issuers.ts'
 import { checkOptions } from '../calls/arguments.ts'

@@ -1,5 +1,5 @@
-import { queueMicrotask, waitAtMost } from '../../clock.ts'
-import { AbortedError, UnavailableError } from '../../errors.ts'
+import { queueMicrotask, waitAtMost } from '../../common/clock.ts'
+import { AbortedError, UnavailableError } from '../../common/errors.ts'
 import type { MessageListener, MessageStream, StreamStatus } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
 import { listenForAbort } from '../calls/abort-signals.ts'

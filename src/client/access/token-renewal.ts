@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
-import { type Clock, sleep, timeOfDay, waitAtMost } from '../../clock.ts'
-import { InvalidArgumentError } from '../../errors.ts'
+import { type Clock, sleep, timeOfDay, waitAtMost } from '../../common/clock.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 import { claimsIn } from '../../wire/access/issuers.ts'
 import { checkToken, readTokenFile, type RenewingLogin } from './credentials.ts'
 

@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 import { type AccessChange, NO_CHANGE } from '../../wire/access/access-control.ts'
 import type { TokenTable } from '../../wire/access/token-table.ts'
 import { checkOptions } from '../calls/arguments.ts'

@@ -1,4 +1,4 @@
-import { type BalsaError, PermissionDeniedError, UnauthenticatedError } from '../../errors.ts'
+import { type BalsaError, PermissionDeniedError, UnauthenticatedError } from '../../common/errors.ts'
 import { type CallOptions, checkOptions, checkTimeout, signalOf } from '../calls/arguments.ts'
 import { callCluster, callRuntime, isNodeUnavailable } from '../network/cluster-call.ts'
 import { MAX_BALANCED_ATTEMPTS } from '../dispatch/addresses.ts'

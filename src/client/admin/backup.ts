@@ -1,5 +1,5 @@
-import { systemClock, type Clock, type Timer } from '../../clock.ts'
-import { BalsaError, UnavailableError } from '../../errors.ts'
+import { systemClock, type Clock, type Timer } from '../../common/clock.ts'
+import { BalsaError, UnavailableError } from '../../common/errors.ts'
 import { DialedStream } from '../../rpc/client-stream.ts'
 import { splitAddress } from '../../rpc/dialed-connection.ts'
 import { Hosts } from '../../rpc/hosts.ts'

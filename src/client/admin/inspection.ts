@@ -1,4 +1,4 @@
-import { UnavailableError } from '../../errors.ts'
+import { UnavailableError } from '../../common/errors.ts'
 import type { LimitsResponse } from '../../wire/access/limits.ts'
 import { type HeldLock, type HeldLocks, readHeldLocks } from '../../coordination/lock-holders.ts'
 import { type LocksRequest, MAX_LISTED } from '../../wire/admin/locks.ts'

@@ -1,4 +1,4 @@
-import { systemClock } from '../../clock.ts'
+import { systemClock } from '../../common/clock.ts'
 import { dialTls, withoutScheme } from '../access/credentials.ts'
 import { helloOf } from '../dispatch/node-stream.ts'
 import type { OperatorOptions } from './operator-call.ts'

@@ -1,4 +1,4 @@
-import { systemClock } from '../../clock.ts'
+import { systemClock } from '../../common/clock.ts'
 import { Hosts } from '../../rpc/hosts.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../../wire/recovery/archive.ts'
 import type { FollowRequest, FollowResponse } from '../../wire/recovery/follow.ts'
@@ -12,7 +12,7 @@ import {
   type UnaryMethod,
   explainTokenMethod,
 } from '../../wire/services.ts'
-import { type BalsaError, isRateLimited } from '../../errors.ts'
+import { type BalsaError, isRateLimited } from '../../common/errors.ts'
 import { callCluster, callRuntime, type ClusterCall, isNodeUnavailable } from '../network/cluster-call.ts'
 import {
   clientHeaders,

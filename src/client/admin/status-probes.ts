@@ -1,10 +1,10 @@
-import { type Clock, waitAtMost } from '../../clock.ts'
+import { type Clock, waitAtMost } from '../../common/clock.ts'
 import {
   InvalidArgumentError,
   PermissionDeniedError,
   UnauthenticatedError,
   UnavailableError,
-} from '../../errors.ts'
+} from '../../common/errors.ts'
 import type { StatusResponse } from '../../wire/admin/cluster.ts'
 import { anyOf } from '../calls/abort-signals.ts'
 import { MAX_BALANCED_ATTEMPTS } from '../dispatch/addresses.ts'

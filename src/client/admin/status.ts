@@ -1,6 +1,6 @@
 import type { ArchiveStatus } from '../../wire/recovery/archive.ts'
-import { type Clock, systemClock } from '../../clock.ts'
-import { InvalidArgumentError, UnavailableError } from '../../errors.ts'
+import { type Clock, systemClock } from '../../common/clock.ts'
+import { InvalidArgumentError, UnavailableError } from '../../common/errors.ts'
 import { textOf } from '../../health/conditions.ts'
 import type { Finding } from '../../health/findings.ts'
 import { explainMissingStatus, type MissingStatus } from '../../health/missing-status.ts'

@@ -1,5 +1,5 @@
 import { inspect, types } from 'node:util'
-import { InvalidArgumentError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 import { MAX_LEASE_ID } from '../../wire/keys/leases.ts'
 import { MAX_REQUEST_BYTES } from '../../wire/message-size.ts'
 import { MAX_REQUEST_ITEMS, tooManyItems, type Consistency } from '../../wire/keys/reads.ts'

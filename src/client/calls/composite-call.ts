@@ -1,4 +1,4 @@
-import { BalsaError, JobNotRecordedError, LockedError, LockLostError } from '../../errors.ts'
+import { BalsaError, JobNotRecordedError, LockedError, LockLostError } from '../../common/errors.ts'
 import { contextOf, withContext } from './error-context.ts'
 import { subjectOf } from './promise.ts'
 

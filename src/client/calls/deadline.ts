@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { BalsaError, TimeoutError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { BalsaError, TimeoutError } from '../../common/errors.ts'
 import { anyOf } from './abort-signals.ts'
 import { type CallOptions, checkTimeout, signalOf } from './arguments.ts'
 

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { types } from 'node:util'
-import { BalsaError } from '../../errors.ts'
+import { BalsaError } from '../../common/errors.ts'
 import { withContext } from './error-context.ts'
 
 /** Keys in messages are truncated to this many characters, or bytes if shown in hexadecimal. */

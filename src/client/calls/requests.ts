@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { type BalsaError, InvalidArgumentError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { type BalsaError, InvalidArgumentError } from '../../common/errors.ts'
 import { mayBeFast } from '../../wire/exchange/fast-writes.ts'
 import type { LeaseQuery, LeaseStatus } from '../../wire/keys/leases.ts'
 import { type RangeQuery, WHOLE_RANGE } from '../../wire/keys/range.ts'

@@ -1,4 +1,10 @@
-import { AbortedError, BalsaError, CompactedError, TimeoutError, UnavailableError } from '../../errors.ts'
+import {
+  AbortedError,
+  BalsaError,
+  CompactedError,
+  TimeoutError,
+  UnavailableError,
+} from '../../common/errors.ts'
 
 /** The initial and maximum delay between attempts, in milliseconds. */
 const INITIAL_DELAY_MS = 20

@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { diagnosisOf } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { diagnosisOf } from '../../common/errors.ts'
 
 /** No shorter than the longest pause between rounds, so that the next call can dial immediately. */
 const OPEN_MS = 500

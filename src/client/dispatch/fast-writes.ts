@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import type { Holding } from '../../wire/exchange/fast-writes.ts'
 
 /**

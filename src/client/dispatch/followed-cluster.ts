@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { RestoredError, UnavailableError, WrongClusterError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { RestoredError, UnavailableError, WrongClusterError } from '../../common/errors.ts'
 import { kinshipOf, mayBeSame } from '../../wire/admin/kinship.ts'
 import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 import type { ClusterIds } from '../../wire/types.ts'

@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import type { MessageListener, MessageStream } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
 import type { Connector, Runtime } from '../network/runtime.ts'

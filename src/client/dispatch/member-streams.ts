@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import type { Holdings } from '../../wire/exchange/fast-writes.ts'
 import type { ServerResponse } from '../../wire/exchange/frames.ts'
 import type { Addresses } from './addresses.ts'

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../clock.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 
 const TICK_MS = 20

@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import type { Holdings } from '../../wire/exchange/fast-writes.ts'
 import { kinshipOf } from '../../wire/admin/kinship.ts'

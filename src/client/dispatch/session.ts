@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { UnavailableError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { UnavailableError } from '../../common/errors.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import type { ServerResponse } from '../../wire/exchange/frames.ts'
 import { currentMoment, maxElapsedMs, type Moment } from '../leases/moment.ts'

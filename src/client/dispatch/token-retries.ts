@@ -1,4 +1,4 @@
-import type { BalsaError } from '../../errors.ts'
+import type { BalsaError } from '../../common/errors.ts'
 import { refusesToken } from '../access/credentials.ts'
 import type { TokenRenewal } from '../access/token-renewal.ts'
 import type { Call, PendingCalls } from './calls.ts'

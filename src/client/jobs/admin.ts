@@ -1,4 +1,4 @@
-import { InvalidArgumentError, LockedError } from '../../errors.ts'
+import { InvalidArgumentError, LockedError } from '../../common/errors.ts'
 import {
   detailsIn,
   detailsKey,

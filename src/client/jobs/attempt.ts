@@ -1,6 +1,6 @@
 import { inspect } from 'node:util'
-import { timeOfDay, type Timer } from '../../clock.ts'
-import { BalsaError, isRateLimited, ResourceExhaustedError } from '../../errors.ts'
+import { timeOfDay, type Timer } from '../../common/clock.ts'
+import { BalsaError, isRateLimited, ResourceExhaustedError } from '../../common/errors.ts'
 import {
   detailsIn,
   detailsKey,

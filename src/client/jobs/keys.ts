@@ -1,4 +1,4 @@
-import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
+import { InvalidArgumentError, PermissionDeniedError } from '../../common/errors.ts'
 import {
   detailsIn,
   detailsKey,

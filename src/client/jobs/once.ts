@@ -1,4 +1,4 @@
-import { BalsaError, InvalidArgumentError, JobNotRecordedError } from '../../errors.ts'
+import { BalsaError, InvalidArgumentError, JobNotRecordedError } from '../../common/errors.ts'
 import { checkCount, checkFunction, checkOptions, MAX_TIMEOUT_MS } from '../calls/arguments.ts'
 import { anyOf } from '../calls/abort-signals.ts'
 import { withDeadline } from '../calls/deadline.ts'

@@ -1,4 +1,4 @@
-import { BalsaError } from '../../errors.ts'
+import { BalsaError } from '../../common/errors.ts'
 import { TOKEN_IS_REVISION } from '../../coordination/job-record.ts'
 import {
   claimStageIn,

@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 import { keyAfter } from '../../wire/keys/range.ts'
 import { type CallOptions, checkFunction, checkOptions, type SizeLimits } from '../calls/arguments.ts'
 import type { DeletedRange } from '../calls/results.ts'

@@ -1,5 +1,5 @@
 import { inspect } from 'node:util'
-import { InvalidArgumentError, OutOfBoundsError } from '../../errors.ts'
+import { InvalidArgumentError, OutOfBoundsError } from '../../common/errors.ts'
 import type { IncrementOperation } from '../../wire/keys/operations.ts'
 import { outOfBoundsIn } from '../../wire/keys/transaction.ts'
 import type { CommandResult } from '../../wire/types.ts'

@@ -4,7 +4,7 @@ import { keyAfter, prefixEnd, type KeyRange, type RangeQuery } from '../../wire/
 import type { ReadResult } from '../../wire/keys/reads.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { type Bytes, checkOptions, lookupKey, type ReadOptions, type SizeLimits } from '../calls/arguments.ts'
-import { InvalidArgumentError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 import { collect } from '../calls/listing.ts'
 
 /** @internal */

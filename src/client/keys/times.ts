@@ -1,6 +1,6 @@
 import { inspect, types } from 'node:util'
-import { type Clock, timeOfDay } from '../../clock.ts'
-import { AbortedError, BalsaError, CompactedError, InvalidArgumentError } from '../../errors.ts'
+import { type Clock, timeOfDay } from '../../common/clock.ts'
+import { AbortedError, BalsaError, CompactedError, InvalidArgumentError } from '../../common/errors.ts'
 import { Level } from '../../wire/feature-level.ts'
 import type { ReadResult } from '../../wire/keys/reads.ts'
 import {

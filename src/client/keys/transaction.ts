@@ -1,5 +1,5 @@
 import { types } from 'node:util'
-import { InvalidArgumentError, OutcomeUnknownError } from '../../errors.ts'
+import { InvalidArgumentError, OutcomeUnknownError } from '../../common/errors.ts'
 import { WHOLE_RANGE } from '../../wire/keys/range.ts'
 import {
   MAX_NESTING_DEPTH,

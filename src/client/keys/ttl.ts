@@ -1,4 +1,4 @@
-import type { BalsaError } from '../../errors.ts'
+import type { BalsaError } from '../../common/errors.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'
 import { keyAfter, type KeyRange, WHOLE_RANGE } from '../../wire/keys/range.ts'
 import { type StepResult, stepResultsOf } from '../../wire/keys/transaction.ts'

@@ -1,5 +1,5 @@
-import { type Clock, waitAtMost } from '../../clock.ts'
-import { AbortedError, TimeoutError } from '../../errors.ts'
+import { type Clock, waitAtMost } from '../../common/clock.ts'
+import { AbortedError, TimeoutError } from '../../common/errors.ts'
 import { keyString } from '../../wire/keys/transaction.ts'
 import { listenForAbort } from '../calls/abort-signals.ts'
 

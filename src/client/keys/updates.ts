@@ -1,4 +1,4 @@
-import { InvalidArgumentError, TimeoutError, UnavailableError } from '../../errors.ts'
+import { InvalidArgumentError, TimeoutError, UnavailableError } from '../../common/errors.ts'
 import {
   type Bytes,
   type CallOptions,

@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 import { type LeasePage, leasePages, type LeaseQuery, type LeaseStatus } from '../../wire/keys/leases.ts'
 import { MAX_REQUEST_ITEMS } from '../../wire/keys/reads.ts'
 import { type CallOptions, checkOptions, checkTimeout, leaseOf, signalOf } from '../calls/arguments.ts'

@@ -1,5 +1,5 @@
-import type { Clock, Timer } from '../../clock.ts'
-import { AbortedError, type BalsaError, TimeoutError } from '../../errors.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
+import { AbortedError, type BalsaError, TimeoutError } from '../../common/errors.ts'
 import { type LeaseOwner, type LeaseStatus, LONG_LEASE_MS } from '../../wire/keys/leases.ts'
 import { MAX_REQUEST_ITEMS } from '../../wire/keys/reads.ts'
 import { type CallOptions, checkCount, checkObject } from '../calls/arguments.ts'

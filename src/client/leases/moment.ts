@@ -1,4 +1,4 @@
-import { type Clock, timeOfDay } from '../../clock.ts'
+import { type Clock, timeOfDay } from '../../common/clock.ts'
 
 /**
  * A point in time by both clocks. The monotonic clock stands still while the machine is suspended. The wall clock does

@@ -1,4 +1,4 @@
-import { AbortedError, BalsaError, LockLostError, TaskStoppedError } from '../../errors.ts'
+import { AbortedError, BalsaError, LockLostError, TaskStoppedError } from '../../common/errors.ts'
 import { checkFunction, type Value } from '../calls/arguments.ts'
 import { anyOf } from '../calls/abort-signals.ts'
 import type { Leadership, Lock, Turn } from './locks.ts'

@@ -1,4 +1,4 @@
-import { AbortedError, InvalidArgumentError } from '../../errors.ts'
+import { AbortedError, InvalidArgumentError } from '../../common/errors.ts'
 import {
   type Branch,
   isAdmitted,

@@ -1,4 +1,4 @@
-import { AbortedError, type BalsaError } from '../../errors.ts'
+import { AbortedError, type BalsaError } from '../../common/errors.ts'
 import { anyOf } from '../calls/abort-signals.ts'
 import type { Lease } from '../leases/leases.ts'
 import { type AcquiredTurn, keyGoneError, type QueueClient, type Waiter, waitUntilGone } from './queue.ts'

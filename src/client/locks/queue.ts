@@ -4,7 +4,7 @@ import {
   InvalidArgumentError,
   LockedError,
   RestoredError,
-} from '../../errors.ts'
+} from '../../common/errors.ts'
 import type { LeaseOwner } from '../../wire/keys/leases.ts'
 import {
   findNeighbors,

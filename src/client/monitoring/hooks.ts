@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { type BalsaError, type ErrorCode, InvalidArgumentError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { type BalsaError, type ErrorCode, InvalidArgumentError } from '../../common/errors.ts'
 import { type TraceContext, validTrace } from '../../wire/exchange/trace-context.ts'
 import type { Reporter } from './reporter.ts'
 

@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 import type { TraceContext } from '../../wire/exchange/trace-context.ts'
 import type { CallHooks, EndedCall, StartedCall } from './hooks.ts'
 

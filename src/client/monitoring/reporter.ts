@@ -1,6 +1,6 @@
 import type { EventEmitter } from 'node:events'
 import { inspect, types } from 'node:util'
-import { InvalidArgumentError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 
 /** A pino-style logger: fields first, then the message. `console` also works. */
 export interface Logger {

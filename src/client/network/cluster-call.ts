@@ -1,11 +1,11 @@
-import type { Clock, Timer } from '../../clock.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
 import {
   AbortedError,
   BalsaError,
   PermissionDeniedError,
   UnauthenticatedError,
   UnavailableError,
-} from '../../errors.ts'
+} from '../../common/errors.ts'
 import type { ServerHello } from '../../wire/exchange/frames.ts'
 import { mayBeSame } from '../../wire/admin/kinship.ts'
 import { MAX_BALANCED_ATTEMPTS } from '../dispatch/addresses.ts'

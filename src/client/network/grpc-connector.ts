@@ -1,4 +1,4 @@
-import { systemClock } from '../../clock.ts'
+import { systemClock } from '../../common/clock.ts'
 import type { MessageListener, MessageStream } from '../../rpc/message-stream.ts'
 import { type DialOptions, DialedConnection, splitAddress } from '../../rpc/dialed-connection.ts'
 import { DialedStream, ClientStream } from '../../rpc/client-stream.ts'

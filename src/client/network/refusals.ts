@@ -1,10 +1,10 @@
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import {
   BalsaError,
   InvalidArgumentError,
   PermissionDeniedError,
   UnauthenticatedError,
-} from '../../errors.ts'
+} from '../../common/errors.ts'
 import type { StreamStatus } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
 import type { Addresses } from '../dispatch/addresses.ts'

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../clock.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
 import { DialedConnection, type DialOptions } from '../../rpc/dialed-connection.ts'
 import { Hosts } from '../../rpc/hosts.ts'
 import type { StreamStatus } from '../../rpc/message-stream.ts'

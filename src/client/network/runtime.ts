@@ -1,4 +1,4 @@
-import { type Clock, sleep } from '../../clock.ts'
+import { type Clock, sleep } from '../../common/clock.ts'
 import type { MessageListener, MessageStream } from '../../rpc/message-stream.ts'
 import type { MembersRequest, MembersResponse } from '../../wire/admin/members.ts'
 import type { IssueTokenRequest, IssueTokenResponse } from '../../wire/unary/access-control.ts'

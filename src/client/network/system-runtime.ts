@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto'
 import { hostname } from 'node:os'
 import { clearInterval, setInterval } from 'node:timers'
-import { systemClock } from '../../clock.ts'
+import { systemClock } from '../../common/clock.ts'
 import type { DialOptions } from '../../rpc/dialed-connection.ts'
 import type { DialTls } from '../../rpc/tls/dialer.ts'
 import { grpcConnector } from './grpc-connector.ts'

@@ -1,4 +1,4 @@
-import { systemClock } from '../../clock.ts'
+import { systemClock } from '../../common/clock.ts'
 import {
   AbortedError,
   InvalidArgumentError,
@@ -7,7 +7,7 @@ import {
   TimeoutError,
   UnavailableError,
   type BalsaError,
-} from '../../errors.ts'
+} from '../../common/errors.ts'
 import { DialedConnection, type DialOptions, splitAddress } from '../../rpc/dialed-connection.ts'
 import { ClientStream } from '../../rpc/client-stream.ts'
 import type { StreamStatus } from '../../rpc/message-stream.ts'

@@ -1,5 +1,5 @@
-import type { Clock, Timer } from '../../clock.ts'
-import { AbortedError, CompactedError, InvalidArgumentError, TimeoutError } from '../../errors.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
+import { AbortedError, CompactedError, InvalidArgumentError, TimeoutError } from '../../common/errors.ts'
 import { type KeyRange, WHOLE_RANGE } from '../../wire/keys/range.ts'
 import type { ReadResult } from '../../wire/keys/reads.ts'
 import { type CallOptions, checkCount, checkOptions, checkTimeout, signalOf } from '../calls/arguments.ts'

@@ -1,5 +1,5 @@
-import type { Timer } from '../../clock.ts'
-import { type BalsaError, InvalidArgumentError, WrongClusterError } from '../../errors.ts'
+import type { Timer } from '../../common/clock.ts'
+import { type BalsaError, InvalidArgumentError, WrongClusterError } from '../../common/errors.ts'
 import type { MessageStream, StreamStatus } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
 import { toError } from '../../wire/errors/error-detail.ts'

@@ -1,13 +1,13 @@
 import { isUtf8 } from 'node:buffer'
 import { EventEmitter } from 'node:events'
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import {
   AbortedError,
   BalsaError,
   CompactedError,
   InvalidArgumentError,
   RestoredError,
-} from '../../errors.ts'
+} from '../../common/errors.ts'
 import { type CallOptions, checkOptions, checkRevision, MAX_TIMEOUT_MS } from '../calls/arguments.ts'
 import { CompositeCall } from '../calls/composite-call.ts'
 import { withDeadline } from '../calls/deadline.ts'

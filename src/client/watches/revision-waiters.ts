@@ -1,5 +1,5 @@
-import type { Clock, Timer } from '../../clock.ts'
-import type { BalsaError } from '../../errors.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
+import type { BalsaError } from '../../common/errors.ts'
 import { listenForAbort } from '../calls/abort-signals.ts'
 import { abortedBy } from '../calls/retry.ts'
 import type { Watch } from './watch.ts'

@@ -4,7 +4,7 @@ import {
   CompactedError,
   TimeoutError,
   UnavailableError,
-} from '../../errors.ts'
+} from '../../common/errors.ts'
 import { type KeyRange, WHOLE_RANGE } from '../../wire/keys/range.ts'
 import type { ReadResult } from '../../wire/keys/reads.ts'
 import { checkOptions, checkRevision, checkSignal, checkTimeout } from '../calls/arguments.ts'

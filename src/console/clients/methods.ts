@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 import { loadAmong } from '../../health/activity.ts'
 import { groupConnections } from '../../health/client-groups.ts'

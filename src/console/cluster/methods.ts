@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 import { ADMIN_ONLY, ANY_USER } from '../../kv/access/permissions.ts'
 import type { Replica } from '../../replica/replica.ts'
 import { transferAtLeader } from '../../api/balsa/cluster-service.ts'

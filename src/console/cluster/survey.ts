@@ -4,7 +4,7 @@ import {
   type MissingStatus,
   PEER_STATUS_TIMEOUT_MS,
 } from '../../health/missing-status.ts'
-import { waitAtMost, type Clock } from '../../clock.ts'
+import { waitAtMost, type Clock } from '../../common/clock.ts'
 import { ACTIVITY_RETENTION_MS } from '../../health/activity.ts'
 import { conditionOf, problemsOf } from '../../health/problems.ts'
 import { archiveOf, followStatusOf, lagOf, leaderOf } from '../../health/progress.ts'

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { rangeOf } from '../../kv/access/permissions.ts'
-import { MIB } from '../../units.ts'
+import { MIB } from '../../common/units.ts'
 import { jobAt, jobIdOf, type JobInfo, type JobReader } from '../../coordination/job-record.ts'
 import { keyString } from '../../wire/keys/transaction.ts'
 import { parseBytes } from '../keys/fields.ts'

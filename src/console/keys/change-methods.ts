@@ -1,5 +1,5 @@
-import { nextTurn } from '../../clock.ts'
-import { CompactedError, UnavailableError } from '../../errors.ts'
+import { nextTurn } from '../../common/clock.ts'
+import { CompactedError, UnavailableError } from '../../common/errors.ts'
 import { rangeOf } from '../../kv/access/permissions.ts'
 import type { ChangeCallback, ChangeRead, StateMachine } from '../../kv/types.ts'
 import { keyString } from '../../wire/keys/transaction.ts'

@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from '../../errors.ts'
+import { InvalidArgumentError } from '../../common/errors.ts'
 import { MAX_LEASE_ID } from '../../wire/keys/leases.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'
 import { keyString } from '../../wire/keys/transaction.ts'

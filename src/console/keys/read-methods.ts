@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
-import { nextTurn } from '../../clock.ts'
-import { CompactedError } from '../../errors.ts'
+import { nextTurn } from '../../common/clock.ts'
+import { CompactedError } from '../../common/errors.ts'
 import { rangeOf } from '../../kv/access/permissions.ts'
 import { readUsage } from '../../api/balsa/inspection.ts'
 import { visibleLimits } from '../../api/balsa/limit-methods.ts'

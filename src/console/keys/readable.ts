@@ -1,4 +1,4 @@
-import { nextTurn } from '../../clock.ts'
+import { nextTurn } from '../../common/clock.ts'
 import { ANY_USER } from '../../kv/access/permissions.ts'
 import { keyAfter, type KeyRange } from '../../wire/keys/range.ts'
 import type { KeyEntry } from '../../wire/types.ts'

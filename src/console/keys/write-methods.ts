@@ -1,4 +1,4 @@
-import { BalsaError, InvalidArgumentError } from '../../errors.ts'
+import { BalsaError, InvalidArgumentError } from '../../common/errors.ts'
 import { rangeOf } from '../../kv/access/permissions.ts'
 import { MAX_COMPARED_KEYS } from '../../kv/transactions.ts'
 import { keyAfter } from '../../wire/keys/range.ts'

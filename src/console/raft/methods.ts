@@ -1,4 +1,4 @@
-import { InvalidArgumentError, PermissionDeniedError } from '../../errors.ts'
+import { InvalidArgumentError, PermissionDeniedError } from '../../common/errors.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 import { toError } from '../../wire/errors/error-detail.ts'
 import { addressesFor } from '../addresses.ts'

@@ -1,5 +1,5 @@
 import { useRef, useState } from 'preact/hooks'
-import { formatCount } from '../../format.ts'
+import { formatCount } from '../../common/format.ts'
 import type { Api, RequestOf, ResponseOf } from '../api.ts'
 import { useCall } from './calls.ts'
 

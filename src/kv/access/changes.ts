@@ -10,7 +10,7 @@ import {
 import { isLimitAction, type Limits, type Quota } from '../../wire/access/limits.ts'
 import { limitsAfter, withCopiedQuotas } from '../limit-changes.ts'
 import { type ErrorDetail, invalid, refusalFor } from '../../wire/errors/error-detail.ts'
-import type { ErrorReason } from '../../errors.ts'
+import type { ErrorReason } from '../../common/errors.ts'
 import { AccessControl, type Named, positionOf, ROOT } from './access-control.ts'
 import { ISSUER_ACTIONS, issuerOfName, issuersAfter } from './issuers.ts'
 import { tokenTable } from '../../wire/access/token-table.ts'

@@ -1,7 +1,7 @@
 import type { KeyRange } from '../../wire/keys/range.ts'
 import type { Permission } from '../../wire/access/access-control.ts'
 import { keyString } from '../../wire/keys/transaction.ts'
-import { partitionPoint } from '../../binary-search.ts'
+import { partitionPoint } from '../../common/binary-search.ts'
 
 /**
  * The keys in [`from`, `to`), as latin1 strings, which sort like the bytes. Without `to`, the span has no upper

@@ -1,4 +1,4 @@
-import { MIB } from '../../units.ts'
+import { MIB } from '../../common/units.ts'
 import type { TransactionOperation } from '../../wire/commands/transaction.ts'
 import { type ErrorDetail, invalid } from '../../wire/errors/error-detail.ts'
 import {

@@ -1,4 +1,4 @@
-import { partitionPoint } from '../../binary-search.ts'
+import { partitionPoint } from '../../common/binary-search.ts'
 
 /** Keeps the first `limit` items in an order, out of any number. Ties go to the item that was added first. */
 export class Ranking<Item> {

@@ -1,4 +1,4 @@
-import type { DamagedDataError } from '../../errors.ts'
+import type { DamagedDataError } from '../../common/errors.ts'
 import { ChunkedArray } from '../index/chunked-array.ts'
 import { addToHash, KeyIndex } from '../index/key-index.ts'
 import { inSlices } from '../index/key-sort.ts'

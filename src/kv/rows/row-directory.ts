@@ -1,4 +1,4 @@
-import { partitionPoint } from '../../binary-search.ts'
+import { partitionPoint } from '../../common/binary-search.ts'
 
 /**
  * The maximum number of changes in a row: a position takes 4 bits of a location, and each change has one bit in a

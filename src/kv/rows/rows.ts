@@ -1,4 +1,4 @@
-import { DamagedDataError } from '../../errors.ts'
+import { DamagedDataError } from '../../common/errors.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'
 import { checkSeal, damaged, numberedKey, Prefix } from '../layout.ts'
 import type { StateReader } from '../types.ts'

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import type { Clock, Timer } from '../../clock.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { DiskSpace } from '../../storage/disk.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'

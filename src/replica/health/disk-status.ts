@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { type Clock, waitAtMost } from '../../clock.ts'
+import { type Clock, waitAtMost } from '../../common/clock.ts'
 import type { StateMachine } from '../../kv/types.ts'
 import type { DataDirectory, DirectoryUsage } from '../../storage/data-directory.ts'
 import type { DiskSpace } from '../../storage/disk.ts'

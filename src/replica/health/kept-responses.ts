@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import { bufferBytes } from '../../config/memory-buffers.ts'
 import { ROOT } from '../../kv/access/access-control.ts'
 import { withBindings } from '../../kv/access/identity.ts'

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
-import type { Clock, Timer } from '../../clock.ts'
-import { StopError } from '../../errors.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
+import { StopError } from '../../common/errors.ts'
 import type { DataDirectory } from '../../storage/data-directory.ts'
 import type { StateSnapshot } from '../../storage/snapshot/snapshot.ts'
 import { verifySnapshot } from '../../storage/snapshot/builder.ts'

@@ -1,8 +1,8 @@
 import type { Logger } from 'pino'
 import { textOf } from '../../health/conditions.ts'
 import type { DataAlarm } from '../../health/findings.ts'
-import type { Clock, Timer } from '../../clock.ts'
-import { DamagedDataError } from '../../errors.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
+import { DamagedDataError } from '../../common/errors.ts'
 import type { NodeId, LogIndex } from '../../raft/types.ts'
 import type { Members } from '../membership/members.ts'
 

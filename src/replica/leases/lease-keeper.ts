@@ -1,4 +1,4 @@
-import { type Clock, MAX_CLOCK_DRIFT } from '../../clock.ts'
+import { type Clock, MAX_CLOCK_DRIFT } from '../../common/clock.ts'
 import { Level } from '../../kv/feature-level.ts'
 import { KV_LIMITS } from '../../kv/limits.ts'
 import { rangeOf } from '../../kv/access/permissions.ts'

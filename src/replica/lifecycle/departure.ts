@@ -11,7 +11,7 @@ import {
   spareVoters,
 } from './follower-health.ts'
 import type { LifecycleDeps } from './readiness.ts'
-import { sleep } from '../../clock.ts'
+import { sleep } from '../../common/clock.ts'
 
 /** After this many election timeouts without a leader, there is no working majority to protect. */
 const MAX_LEADERLESS_TIMEOUTS = 10

@@ -1,4 +1,4 @@
-import { sleep } from '../../clock.ts'
+import { sleep } from '../../common/clock.ts'
 import type { HeartbeatReply } from '../../raft/messages.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { majorityOf } from '../../raft/voting/quorum.ts'

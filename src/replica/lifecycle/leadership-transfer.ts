@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
-import { waitAtMost, type Clock } from '../../clock.ts'
-import { InvalidArgumentError, TimeoutError, UnavailableError } from '../../errors.ts'
+import { waitAtMost, type Clock } from '../../common/clock.ts'
+import { InvalidArgumentError, TimeoutError, UnavailableError } from '../../common/errors.ts'
 import type { RoleStatus } from '../../raft/boundary.ts'
 import type { NodeId, Term } from '../../raft/types.ts'
 import { TRANSFER_FEATURE } from '../../transport/hello.ts'

@@ -1,5 +1,5 @@
 import type { NotReady } from '../../health/findings.ts'
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import type { NodeConfig } from '../../config/config.ts'
 import type { RaftNode } from '../../raft/node.ts'
 import { LIFECYCLE_FEATURE } from '../../transport/hello.ts'

@@ -1,4 +1,4 @@
-import type { Stopwatch } from '../../clock.ts'
+import type { Stopwatch } from '../../common/clock.ts'
 import type { Finding } from '../../health/findings.ts'
 import type { LogIndex } from '../../raft/types.ts'
 

@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import type { NodeConfig } from '../../config/config.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { memberChange } from '../../wire/admin/members.ts'

@@ -1,7 +1,7 @@
 import type { Logger } from 'pino'
 import { textOf } from '../../health/conditions.ts'
 import type { Finding, NotReady } from '../../health/findings.ts'
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { ForeignNode, Transport } from '../../transport/transport.ts'
 import type { RivalStatus } from '../../wire/admin/cluster.ts'

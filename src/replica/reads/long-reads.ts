@@ -1,12 +1,12 @@
-import { Priority, type Scheduler } from '../../scheduler.ts'
-import { FairQueue } from '../../fair-queue.ts'
+import { Priority, type Scheduler } from '../../common/scheduler.ts'
+import { FairQueue } from '../../common/fair-queue.ts'
 import type { PastRead, RangeRead } from '../../kv/types.ts'
 import { type ErrorDetail, INTERNAL_ERROR } from '../../wire/errors/error-detail.ts'
 import { type PendingRead, ignoresPartialEntry } from '../pending.ts'
 import { tooBusy } from '../refusals.ts'
 import type { CurrentState } from '../state/current-state.ts'
-import { type ErrorHandler, rethrow } from '../../error-handler.ts'
-import { StopError } from '../../errors.ts'
+import { type ErrorHandler, rethrow } from '../../common/error-handler.ts'
+import { StopError } from '../../common/errors.ts'
 
 /** How many bytes of history a read scans before yielding to the next read. */
 const SLICE_BYTES = 256 * 1024

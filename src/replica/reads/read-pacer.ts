@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../clock.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
 import { MAX_READ_ROUNDS } from '../../raft/reads.ts'
 import type { ReadFlow } from '../../raft/state.ts'
 

@@ -1,9 +1,9 @@
-import { FairQueue } from '../../fair-queue.ts'
+import { FairQueue } from '../../common/fair-queue.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { type PendingRead, ignoresPartialEntry } from '../pending.ts'
 import { LongReads, type LongReadsDeps, readFailureOf } from './long-reads.ts'
 import { stateReplaced } from '../refusals.ts'
-import { Priority } from '../../scheduler.ts'
+import { Priority } from '../../common/scheduler.ts'
 import { executeRead, type ReadExecutorDeps } from './executor.ts'
 
 /** The most that a client is charged for a small read, in milliseconds. Anything longer was a pause of the process. */

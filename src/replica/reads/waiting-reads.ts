@@ -1,4 +1,4 @@
-import { ChurnMap } from '../../churn-map.ts'
+import { ChurnMap } from '../../common/churn-map.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import type { LogIndex } from '../../raft/types.ts'
 import type { ReadRequest } from '../../wire/keys/reads.ts'

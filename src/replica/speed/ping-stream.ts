@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../clock.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { IncomingListener, MessageStream } from '../../transport/transport.ts'
 import { type Ping, ping, type SpeedReport } from '../../wire/peers/ping.ts'

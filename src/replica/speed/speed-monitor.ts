@@ -1,4 +1,4 @@
-import type { Clock, Stopwatch, Timer } from '../../clock.ts'
+import type { Clock, Stopwatch, Timer } from '../../common/clock.ts'
 import { RECENT_MS } from '../../health/conditions.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { PING_FEATURE } from '../../transport/hello.ts'

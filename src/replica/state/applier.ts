@@ -1,6 +1,6 @@
 import type { LogEntry } from '../../raft/types.ts'
 import { assert } from '../../raft/assert.ts'
-import { Priority, type Scheduler } from '../../scheduler.ts'
+import { Priority, type Scheduler } from '../../common/scheduler.ts'
 
 /**
  * Applies committed entries from the core, for a limited time per event loop turn. A byte limit would not be enough:

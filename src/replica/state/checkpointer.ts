@@ -1,12 +1,12 @@
-import { type Clock, nextTurn } from '../../clock.ts'
-import { BrokenInvariantError, UnavailableError } from '../../errors.ts'
+import { type Clock, nextTurn } from '../../common/clock.ts'
+import { BrokenInvariantError, UnavailableError } from '../../common/errors.ts'
 import type { Checkpoint } from '../../kv/types.ts'
 import type { LogIndex } from '../../raft/types.ts'
 import type { StateSnapshot } from '../../storage/snapshot/snapshot.ts'
 import type { StateStore } from '../../storage/state/state-store.ts'
 import type { ReplicaEvents } from '../events.ts'
 import type { CurrentState } from './current-state.ts'
-import { Priority, type Scheduler } from '../../scheduler.ts'
+import { Priority, type Scheduler } from '../../common/scheduler.ts'
 
 /** The state machine cleans up in steps of about a millisecond, or ten in a large store. At most this many run per call. */
 const CLEANUP_STEPS = 3

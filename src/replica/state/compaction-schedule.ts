@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import type { RetentionPolicy } from '../../kv/history/retention.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { MAX_DEBT_MS } from '../../wire/access/limits.ts'

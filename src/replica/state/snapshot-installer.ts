@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import { indexBudgetsFor } from '../../config/memory.ts'
-import { BrokenInvariantError } from '../../errors.ts'
+import { BrokenInvariantError } from '../../common/errors.ts'
 import type { StateMachine } from '../../kv/types.ts'
 import type { LogReset } from '../../raft/boundary.ts'
 import type { DataDirectory } from '../../storage/data-directory.ts'

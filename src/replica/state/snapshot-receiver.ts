@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import type { Clock, Timer } from '../../clock.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
 import type { RaftNode } from '../../raft/node.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { DataDirectory } from '../../storage/data-directory.ts'

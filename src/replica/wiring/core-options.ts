@@ -1,4 +1,4 @@
-import { MAX_CLOCK_DRIFT } from '../../clock.ts'
+import { MAX_CLOCK_DRIFT } from '../../common/clock.ts'
 import type { RaftOptions } from '../../raft/state.ts'
 import type { NodeConfig } from '../../config/config.ts'
 import { bufferBytes } from '../../config/memory-buffers.ts'
@@ -7,7 +7,7 @@ import type { Configuration } from '../../raft/configuration.ts'
 import type { HeldWrites } from '../../raft/voting/votes.ts'
 import { configurationCodec } from '../../wire/log/configuration.ts'
 import { sealEntries } from '../../wire/log/entry.ts'
-import { MIB } from '../../units.ts'
+import { MIB } from '../../common/units.ts'
 
 /** The maximum size of the entries in one AppendEntries, in bytes. */
 const MAX_APPEND_BYTES = 1 * MIB

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../clock.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
 
 /**
  * Writes less than this many milliseconds apart form a burst. During a burst, notifications are delayed by this long.

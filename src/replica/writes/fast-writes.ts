@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import { firstEntry, fastQuorum } from './nilext/recovery.ts'
 import { HeldWrites } from './nilext/held-writes.ts'
 import { AppendedWrites } from './nilext/appended-writes.ts'

@@ -1,4 +1,4 @@
-import type { Stopwatch } from '../../clock.ts'
+import type { Stopwatch } from '../../common/clock.ts'
 import type { Write } from '../../raft/boundary.ts'
 import type { Message } from '../../raft/messages.ts'
 import type { Term } from '../../raft/types.ts'

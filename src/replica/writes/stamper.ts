@@ -1,4 +1,4 @@
-import { type Clock, timeOfDay } from '../../clock.ts'
+import { type Clock, timeOfDay } from '../../common/clock.ts'
 import { EntryKind } from '../../raft/types.ts'
 import { decodeTimeStamp, encodeTimeStamp } from '../../wire/log/command.ts'
 import { decodeExpiry } from '../../wire/log/expiry.ts'

@@ -1,5 +1,5 @@
 import type { JWK } from 'jose'
-import { timeOfDay } from '../../clock.ts'
+import { timeOfDay } from '../../common/clock.ts'
 import type { AccessControl } from '../../kv/access/access-control.ts'
 import {
   externalIdentity,

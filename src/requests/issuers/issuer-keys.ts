@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import type { JWK } from 'jose'
 import type { Logger } from 'pino'
-import { type Clock, sleep, timeOfDay, waitAtMost } from '../../clock.ts'
+import { type Clock, sleep, timeOfDay, waitAtMost } from '../../common/clock.ts'
 import type { Finding } from '../../health/findings.ts'
 import type { FetchedKeys, Issuer, SavedKeys } from '../../wire/access/issuers.ts'
 import { printable } from './claims.ts'

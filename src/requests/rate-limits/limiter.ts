@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { type Clock, sleep } from '../../clock.ts'
+import { type Clock, sleep } from '../../common/clock.ts'
 import type { AccessControl } from '../../kv/access/access-control.ts'
 import { ADMIN_ONLY } from '../../kv/access/permissions.ts'
 import type { ReplicaEvents } from '../../replica/events.ts'

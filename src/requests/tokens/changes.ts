@@ -1,4 +1,4 @@
-import { type Clock, timeOfDay } from '../../clock.ts'
+import { type Clock, timeOfDay } from '../../common/clock.ts'
 import type { AccessControl } from '../../kv/access/access-control.ts'
 import { type CallerIdentity, nameOf } from '../../kv/access/identity.ts'
 import { ADMIN_ONLY, ANY_USER } from '../../kv/access/permissions.ts'

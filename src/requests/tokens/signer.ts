@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { type Clock, sleep, timeOfDay, waitAtMost } from '../../clock.ts'
+import { type Clock, sleep, timeOfDay, waitAtMost } from '../../common/clock.ts'
 import { ROOT } from '../../kv/access/access-control.ts'
 import { isExpiryDue } from '../../kv/access/tokens.ts'
 import { Level } from '../../kv/feature-level.ts'

@@ -1,8 +1,8 @@
 import { performance } from 'node:perf_hooks'
 import type { Duplex } from 'node:stream'
 import { setTimeout } from 'node:timers'
-import { ChurnMap } from '../../churn-map.ts'
-import type { Clock } from '../../clock.ts'
+import { ChurnMap } from '../../common/churn-map.ts'
+import type { Clock } from '../../common/clock.ts'
 import { FrameParser, type FrameHandler, FrameReader } from './frame-parser.ts'
 import {
   ConnectionError,
@@ -19,7 +19,7 @@ import type { Headers } from './headers.ts'
 import { CONNECTION_LIMITS, FloodLimit, type ConnectionLimits } from './limits.ts'
 import { SendQueue } from './send-queue.ts'
 import { Http2Stream, type StreamListener, type StreamOwner } from './stream.ts'
-import { describeSocketError } from '../../system-errors.ts'
+import { describeSocketError } from '../../common/system-errors.ts'
 import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 
 export interface ConnectionOptions {

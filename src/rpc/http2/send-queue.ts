@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream'
-import { queueMicrotask } from '../../clock.ts'
+import { queueMicrotask } from '../../common/clock.ts'
 import { DEFAULT_WINDOW, Flag, FrameType, MAX_FRAME_BYTES, MAX_WINDOW, FRAME_HEADER_BYTES } from './frames.ts'
 import { NO_TABLE, TABLE_BYTES } from './hpack.ts'
 import type { FloodLimit } from './limits.ts'

@@ -1,4 +1,4 @@
-import { queueMicrotask } from '../../clock.ts'
+import { queueMicrotask } from '../../common/clock.ts'
 import { ErrorCode, Flag, FrameType, MAX_FRAME_BYTES, uint32 } from './frames.ts'
 import type { Headers } from './headers.ts'
 import type { Sender, SendQueue, SendResult } from './send-queue.ts'

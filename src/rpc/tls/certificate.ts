@@ -1,6 +1,6 @@
 import { isIP } from 'node:net'
 import { checkServerIdentity, type PeerCertificate, type TLSSocket } from 'node:tls'
-import type { Diagnosis } from '../../errors.ts'
+import type { Diagnosis } from '../../common/errors.ts'
 
 /** Extended key usages: the sides of a connection that a certificate can be valid for (RFC 5280, section 4.2.1.12). */
 export const KEY_USAGES = { server: '1.3.6.1.5.5.7.3.1', client: '1.3.6.1.5.5.7.3.2' } as const

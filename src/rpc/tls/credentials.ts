@@ -8,8 +8,8 @@ import {
   type TLSSocket,
 } from 'node:tls'
 import type { Logger } from 'pino'
-import type { Clock, Timer } from '../../clock.ts'
-import { ConfigurationError } from '../../errors.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
+import { ConfigurationError } from '../../common/errors.ts'
 import { KEY_USAGES } from './certificate.ts'
 import { type DialTls, PROTOCOL_OPTIONS } from './dialer.ts'
 import { certificatesIn, privateKeyIn, textOf } from './pem.ts'

@@ -9,7 +9,7 @@ import {
 import type { StreamStatus } from '../message-stream.ts'
 import { status } from '../status.ts'
 import { checkSharedIdentity, rejectionOf, type TlsRefusal } from './certificate.ts'
-import { isConnectionRefused } from '../../system-errors.ts'
+import { isConnectionRefused } from '../../common/system-errors.ts'
 
 /** TLS for outgoing connections. */
 export interface DialTls {

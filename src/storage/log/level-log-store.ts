@@ -1,4 +1,4 @@
-import { BrokenInvariantError } from '../../errors.ts'
+import { BrokenInvariantError } from '../../common/errors.ts'
 import type { LogReset, Write } from '../../raft/boundary.ts'
 import {
   type HardState,

@@ -1,4 +1,4 @@
-import { BrokenInvariantError } from '../../errors.ts'
+import { BrokenInvariantError } from '../../common/errors.ts'
 import type { LogEntry, LogIndex, LogPosition } from '../../raft/types.ts'
 import { decodeEntries } from '../../wire/log/entry.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'

@@ -1,4 +1,4 @@
-import { WrongDirectoryError } from '../../errors.ts'
+import { WrongDirectoryError } from '../../common/errors.ts'
 import type { IndexedConfiguration } from '../../raft/configuration.ts'
 import { type LogEntry, type LogIndex, type LogPosition, type Term, EntryKind } from '../../raft/types.ts'
 import { decodeFeatureLevel } from '../../kv/feature-level.ts'

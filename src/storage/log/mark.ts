@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib'
 import type { HardState, NodeId, Term } from '../../raft/types.ts'
-import { BrokenInvariantError } from '../../errors.ts'
+import { BrokenInvariantError } from '../../common/errors.ts'
 import type { Disk, SlotFile } from '../disk.ts'
 
 export const MARK_FILE = 'mark'

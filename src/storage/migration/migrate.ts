@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { DamagedDataError, DiskFullError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { DamagedDataError, DiskFullError } from '../../common/errors.ts'
 import { FORMAT_WITH_PACKS, formatOf, META_KEY } from '../../kv/layout.ts'
 import { EntryKind, type LogPosition } from '../../raft/types.ts'
 import { concatEntries, decodeEntries } from '../../wire/log/entry.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { WrongDirectoryError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { WrongDirectoryError } from '../../common/errors.ts'
 import { KvStateMachine } from '../../kv/state-machine.ts'
 import type { BackupHead } from '../../wire/admin/cluster.ts'
 import type { ArchiveAndStandby } from '../../wire/recovery/archive-and-standby.ts'

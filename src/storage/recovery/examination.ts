@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { DamagedDataError, WrongDirectoryError, type OlderCopyError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { DamagedDataError, WrongDirectoryError, type OlderCopyError } from '../../common/errors.ts'
 import { KvStateMachine } from '../../kv/state-machine.ts'
 import { LOG_START, type LogPosition, type NodeId } from '../../raft/types.ts'
 import { checkAnchor, LOG, LOG_OPTIONS } from '../data-directory.ts'

@@ -1,6 +1,6 @@
 import { randomBytes as systemRandomBytes } from 'node:crypto'
-import { type Clock, timeOfDay } from '../../clock.ts'
-import { WrongDirectoryError } from '../../errors.ts'
+import { type Clock, timeOfDay } from '../../common/clock.ts'
+import { WrongDirectoryError } from '../../common/errors.ts'
 import { revisionOfNow } from '../../kv/succession.ts'
 import { newArchiveDirName } from '../../wire/recovery/archive-and-standby.ts'
 import {

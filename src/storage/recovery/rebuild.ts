@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { UnavailableError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { UnavailableError } from '../../common/errors.ts'
 import type { HardState, LogPosition } from '../../raft/types.ts'
 import { damaged } from '../disk-failure.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'

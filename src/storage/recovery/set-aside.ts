@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { chmod, chown, mkdir, readdir, realpath, rename, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { WrongDirectoryError } from '../../errors.ts'
+import { WrongDirectoryError } from '../../common/errors.ts'
 import { LOG } from '../data-directory.ts'
 import { transferOwnership, isNodeDirectory, nonRootOwnerOf } from '../directory-owner.ts'
 import { IDENTITY_FILE } from '../identity.ts'

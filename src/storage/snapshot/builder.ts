@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { DamagedDataError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { DamagedDataError } from '../../common/errors.ts'
 import type { StateChange } from '../../kv/types.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'
 import type { Disk } from '../disk.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { DamagedDataError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { DamagedDataError } from '../../common/errors.ts'
 import { withRootPassword } from '../../kv/access/changes.ts'
 import { Level } from '../../kv/feature-level.ts'
 import { Lineage } from '../../kv/history/lineage.ts'

@@ -1,5 +1,5 @@
-import type { Clock } from '../../clock.ts'
-import { BrokenInvariantError } from '../../errors.ts'
+import type { Clock } from '../../common/clock.ts'
+import { BrokenInvariantError } from '../../common/errors.ts'
 import type { Disk } from '../disk.ts'
 import { LevelStateStore, type LevelStateStoreOptions } from './level-state-store.ts'
 import type { SummarySettings } from './row-summaries.ts'

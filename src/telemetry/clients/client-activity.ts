@@ -1,4 +1,4 @@
-import { type Clock, timeOfDay } from '../../clock.ts'
+import { type Clock, timeOfDay } from '../../common/clock.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { ClientAccount } from '../../rpc/client-accounts.ts'
 import type { SlowRequest, SlowStage } from '../../wire/admin/clients.ts'

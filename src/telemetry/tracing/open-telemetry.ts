@@ -17,7 +17,7 @@ import {
 } from '@opentelemetry/sdk-trace-base'
 import { hostname } from 'node:os'
 import type { Logger } from 'pino'
-import { waitAtMost, systemClock } from '../../clock.ts'
+import { waitAtMost, systemClock } from '../../common/clock.ts'
 import { statusName } from '../../rpc/status.ts'
 import { type Span, type TracedApi, type TracedCaller, type Tracer, unsampledSpan } from '../../rpc/tracer.ts'
 import { throttle } from '../../transport/throttle.ts'

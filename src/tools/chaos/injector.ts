@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import { FaultsError } from './faults-error.ts'
 import { type Action, describeSlowness, describeStep, requiredFaultKind, type Who } from './steps.ts'
 import type { ChaosTarget, FaultKind } from './target.ts'

@@ -1,4 +1,4 @@
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 
 /** The operations that completed in one second. Latencies cover successful operations only, in milliseconds. */
 export interface Second {

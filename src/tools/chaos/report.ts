@@ -3,7 +3,7 @@ import { escapeHtml } from '../check/render-svg.ts'
 import { quantile, type Second } from './meter.ts'
 import type { ChaosResult, ExpectationResult } from './result.ts'
 import type { FaultSpan } from './injector.ts'
-import { formatElapsed } from '../../format.ts'
+import { formatElapsed } from '../../common/format.ts'
 
 interface ReportOptions {
   /** The checker's result, used to draw the timelines of violations. */

@@ -1,5 +1,5 @@
-import { parseJson } from '../../json.ts'
-import { TextError } from '../../text.ts'
+import { parseJson } from '../../common/json.ts'
+import { TextError } from '../../common/text.ts'
 import { FaultsError } from './faults-error.ts'
 import { checkSlowness } from './relay/link-faults.ts'
 import type { Action, Expectation, Step } from './steps.ts'

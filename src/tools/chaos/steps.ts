@@ -1,5 +1,5 @@
 import type { FaultKind, Slowness } from './target.ts'
-import { formatElapsed } from '../../format.ts'
+import { formatElapsed } from '../../common/format.ts'
 
 /**
  * A node reference: a node ID, a name that an earlier step defined with `as`, `leader`, `follower` (the first running

@@ -1,5 +1,5 @@
 import type { Connector } from '../../client/network/runtime.ts'
-import type { Clock } from '../../clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import { pause } from './waiting.ts'
 
 /** The delay between status requests to a node, and the timeout of each request. */

@@ -1,6 +1,6 @@
-import type { Clock } from '../../clock.ts'
-import { JsonSplitter, parseJson } from '../../json.ts'
-import { TextError } from '../../text.ts'
+import type { Clock } from '../../common/clock.ts'
+import { JsonSplitter, parseJson } from '../../common/json.ts'
+import { TextError } from '../../common/text.ts'
 import { type HistoryEvent, toOperations, HistoryError } from './events.ts'
 import type { Operation } from './types.ts'
 

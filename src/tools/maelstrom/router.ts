@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../clock.ts'
+import type { Clock, Timer } from '../../common/clock.ts'
 import type { RoleStatus } from '../../raft/boundary.ts'
 import type { NodeId } from '../../raft/types.ts'
 import type { Store } from '../../replica/store.ts'

@@ -21,7 +21,7 @@ import {
   type ErrorReason,
   type LeaderHint,
   type BalsaError,
-} from '../../errors.ts'
+} from '../../common/errors.ts'
 import {
   bool,
   converted,
@@ -35,7 +35,7 @@ import {
 } from '../encoding/codec.ts'
 import { WireError } from '../encoding/protobuf.ts'
 import { diagnosisFromMessage, reasonFromMessage } from './legacy-reasons.ts'
-import { INTERNAL_MESSAGE } from '../../error-handler.ts'
+import { INTERNAL_MESSAGE } from '../../common/error-handler.ts'
 
 /**
  * An error as sent on the wire (message ErrorDetail of kv.proto). Refusals are created in this form and keep it

@@ -1,5 +1,5 @@
 // The only file that reads Balsa's own messages, for older nodes that send nothing else.
-import type { Diagnosis, ErrorCode, ErrorReason } from '../../errors.ts'
+import type { Diagnosis, ErrorCode, ErrorReason } from '../../common/errors.ts'
 
 /**
  * Maps the messages of 0.1.0a, the first release, to reasons, which it does not send. Newer nodes always send a

@@ -1,4 +1,4 @@
-import type { LeaderHint } from '../../errors.ts'
+import type { LeaderHint } from '../../common/errors.ts'
 import {
   bool,
   bytes,

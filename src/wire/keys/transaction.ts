@@ -16,7 +16,7 @@ import {
 import { type ErrorDetail, invalid } from '../errors/error-detail.ts'
 import type { KeyRange } from './range.ts'
 import { keyEntry, type ReadResponse, readResult, type ReadResult } from './reads.ts'
-import { partitionPoint } from '../../binary-search.ts'
+import { partitionPoint } from '../../common/binary-search.ts'
 import type { Step, Transaction } from './operations.ts'
 import type { CommandResult, Encodable, KeyEntry } from './results.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { LeaderHint } from '../../../src/errors.ts'
+import type { LeaderHint } from '../../../src/common/errors.ts'
 import type { IncomingListener, IncomingStream } from '../../../src/rpc/message-stream.ts'
 import type { PendingRead } from '../../../src/replica/pending.ts'
 import { decodeServerFrame, encodeClientFrame, encodeClientHello } from '../../../src/wire/exchange/frames.ts'

@@ -10,7 +10,7 @@ import { hashPassword } from '../../../src/wire/access/access-control.ts'
 import { oldToken, type TokenClaims } from '../../../src/wire/access/token.ts'
 import { type ErrorDetail, refusal } from '../../../src/wire/errors/error-detail.ts'
 import { issueTokenRequest, issueTokenResponse } from '../../../src/wire/unary/access-control.ts'
-import { systemClock } from '../../../src/clock.ts'
+import { systemClock } from '../../../src/common/clock.ts'
 
 const HOUR = 3600
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { connect, type ClientHttp2Session, type ClientHttp2Stream } from 'node:http2'
 import { describe, it } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { systemClock } from '../../../src/clock.ts'
+import { systemClock } from '../../../src/common/clock.ts'
 import { MessageReader } from '../../../src/rpc/message-framing.ts'
 import { watchHandler } from '../../../src/api/balsa/watch-service.ts'
 import { Watches } from '../../../src/watch/watches.ts'
@@ -11,7 +11,7 @@ import { watchRequest, type WatchResponse, watchResponse } from '../../../src/wi
 import { Replica } from '../../kv/support.ts'
 import { testServer } from '../../rpc/support.ts'
 import { until } from '../../support/until.ts'
-import { Scheduler } from '../../../src/scheduler.ts'
+import { Scheduler } from '../../../src/common/scheduler.ts'
 import { admissionOf, guardsOf } from '../../requests/support/router.ts'
 
 const LIMITS = { maxKeyBytes: 1000, maxValueBytes: 2 ** 20, maxRequestBytes: 2 ** 21 }

@@ -9,7 +9,7 @@ import { type Chunk, JsonResponses } from '../../../src/api/etcd/json/responses.
 import { loadEtcdProtos, type Method, methodsOf } from '../../../src/api/etcd/messages.ts'
 import type { PlainResponse } from '../../../src/rpc/plain-request.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { Priority, Scheduler } from '../../../src/scheduler.ts'
+import { Priority, Scheduler } from '../../../src/common/scheduler.ts'
 
 const protos = loadEtcdProtos()
 const codec = new JsonCodec(protos)

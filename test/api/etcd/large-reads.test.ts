@@ -13,7 +13,7 @@ import type { UnaryCall } from '../../../src/rpc/unary-call.ts'
 import { EncodedEntries } from '../../../src/wire/keys/reads.ts'
 import type { KeyEntry } from '../../../src/wire/types.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { Scheduler } from '../../../src/scheduler.ts'
+import { Scheduler } from '../../../src/common/scheduler.ts'
 
 const KV = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')
 const ALL = { key: Buffer.from('k'), range_end: Buffer.from('l') }

@@ -9,7 +9,7 @@ import type { LocalRead } from '../../../src/replica/pending.ts'
 import { EncodedEntries, encodedRead } from '../../../src/wire/keys/reads.ts'
 import { rangeResponse } from '../../../src/wire/unary/reads.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
-import { Scheduler } from '../../../src/scheduler.ts'
+import { Scheduler } from '../../../src/common/scheduler.ts'
 
 const { Range } = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type ErrorReason, REASONS } from '../../../src/errors.ts'
+import { type ErrorReason, REASONS } from '../../../src/common/errors.ts'
 import { errorOf } from '../../../src/api/etcd/errors.ts'
 import { NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import { applyAccessChange } from '../../../src/kv/access/changes.ts'

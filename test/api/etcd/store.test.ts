@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { Clock } from '../../../src/clock.ts'
+import type { Clock } from '../../../src/common/clock.ts'
 import { routerOf } from '../../requests/support/router.ts'
 import { EtcdError } from '../../../src/api/etcd/errors.ts'
 import { EtcdStore } from '../../../src/api/etcd/store.ts'

@@ -11,7 +11,7 @@ import type { WatchSink } from '../../../src/watch/watches.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
 import { ETCD_PROTOS } from './support/etcd-client.ts'
-import { Scheduler } from '../../../src/scheduler.ts'
+import { Scheduler } from '../../../src/common/scheduler.ts'
 import { admissionOf, guardsOf } from '../../requests/support/router.ts'
 
 const OBSERVE = methodsOf(loadEtcdProtos(), 'v3electionpb.Election').Observe!

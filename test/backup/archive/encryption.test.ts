@@ -10,7 +10,7 @@ import {
   findResumePosition,
   hasCurrentKeys,
 } from '../../../src/backup/archive/writer/resume.ts'
-import { DamagedDataError, InvalidArgumentError } from '../../../src/errors.ts'
+import { DamagedDataError, InvalidArgumentError } from '../../../src/common/errors.ts'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import { AGE } from '../../../src/backup/encryption.ts'

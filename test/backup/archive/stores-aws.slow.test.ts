@@ -12,7 +12,7 @@ import { inspect } from 'node:util'
 import { proxyFor } from '../../../src/outbound/proxy.ts'
 import { S3Bucket, type S3Options } from '../../../src/backup/archive/stores/s3-bucket.ts'
 import { bucketUrl, s3Settings } from '../../../src/backup/archive/stores/s3-settings.ts'
-import { systemClock, type Clock } from '../../../src/clock.ts'
+import { systemClock, type Clock } from '../../../src/common/clock.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { Authority, type Pair } from '../../support/tls/authority.ts'
 

@@ -14,7 +14,7 @@ import { openStore } from '../../../src/backup/archive/stores/open.ts'
 import type { S3Options } from '../../../src/backup/archive/stores/s3-bucket.ts'
 import { partBytes } from '../../../src/backup/archive/stores/s3-store.ts'
 import { listAll } from '../../../src/backup/archive/stores/s3-listing.ts'
-import { systemClock, type Clock } from '../../../src/clock.ts'
+import { systemClock, type Clock } from '../../../src/common/clock.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { STORE_CONTRACT } from './store-contract.ts'
 

@@ -5,7 +5,7 @@ import fc from 'fast-check'
 import type { Archive } from '../../../src/backup/archive/archive.ts'
 import { spansOf } from '../../../src/backup/archive/catalog.ts'
 import { isBaseDue, mergeSegments, prune } from '../../../src/backup/archive/maintenance.ts'
-import { DamagedDataError } from '../../../src/errors.ts'
+import { DamagedDataError } from '../../../src/common/errors.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../../src/wire/recovery/revision-record.ts'
 import { archiveIn, assertReads, history, HOUR_MS, timeOf, write, writeBase } from './support.ts'
 

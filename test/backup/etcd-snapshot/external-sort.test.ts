@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { describe, it } from 'node:test'
-import { DiskError, DiskFullError } from '../../../src/errors.ts'
+import { DiskError, DiskFullError } from '../../../src/common/errors.ts'
 import { type Entry, ExternalSort } from '../../../src/backup/etcd-snapshot/external-sort.ts'
 import { Scratch, type ScratchOptions } from '../../../src/backup/etcd-snapshot/scratch.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'

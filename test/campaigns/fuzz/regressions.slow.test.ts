@@ -7,7 +7,7 @@ import { BACKUP_TARGETS, backupInputOf, recordedBackup } from '../../../campaign
 import { BBOLT } from '../../../campaigns/fuzz/targets/bbolt.ts'
 import { LEVELDB_TARGETS, varint } from '../../../campaigns/fuzz/targets/leveldb.ts'
 import { toFrame } from '../../../src/backup/archive/segment.ts'
-import { DamagedDataError } from '../../../src/errors.ts'
+import { DamagedDataError } from '../../../src/common/errors.ts'
 import { BOLT_MAGIC, BOLT_VERSION, MetaField, PageKind } from '../../../src/backup/etcd-snapshot/format.ts'
 
 function targetOf(name: string): Target {

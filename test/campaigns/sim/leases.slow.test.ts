@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { BalsaClient } from '../../../src/client/client.ts'
-import { AbortedError } from '../../../src/errors.ts'
+import { AbortedError } from '../../../src/common/errors.ts'
 import { Outcome } from '../../support/manual-clock.ts'
 import { CalmCluster } from '../../../campaigns/sim/calm.ts'
 import { outsidePromises } from '../../../campaigns/sim/engine/microtasks.ts'

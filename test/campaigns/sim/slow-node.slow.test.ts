@@ -12,7 +12,7 @@ import { UNTRACKED_PREFIX } from '../../../campaigns/sim/workload/operation.ts'
 import { forEtcd } from '../../../campaigns/sim/workload/unary-apis.ts'
 import { World } from '../../../campaigns/sim/world.ts'
 import { KV_LIMITS } from '../../../src/kv/limits.ts'
-import { MIB } from '../../../src/units.ts'
+import { MIB } from '../../../src/common/units.ts'
 
 const SEEDS = Number(process.env['BALSA_SWEEP_SEEDS'] ?? 1)
 

@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import type { Member } from '../../../src/client/admin/members.ts'
-import { UnavailableError } from '../../../src/errors.ts'
+import { UnavailableError } from '../../../src/common/errors.ts'
 import { fakeWorld, type FakeMethods, type FakeWorld } from '../support/fake-context.ts'
 import { clusterFile, closed, connected, withLocalWorld, type LocalWorld } from '../support/local-cluster.ts'
 

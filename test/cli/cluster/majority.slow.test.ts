@@ -8,7 +8,7 @@ import {
   InvalidArgumentError,
   OutcomeUnknownError,
   UnavailableError,
-} from '../../../src/errors.ts'
+} from '../../../src/common/errors.ts'
 import { fakeWorld, type FakeMethods } from '../support/fake-context.ts'
 
 /** Five nodes, of which the first `reachable` respond. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { MemberChange } from '../../../src/client/admin/members.ts'
-import { UnavailableError } from '../../../src/errors.ts'
+import { UnavailableError } from '../../../src/common/errors.ts'
 import { fakeWorld } from '../support/fake-context.ts'
 
 const MEMBERS = ['n1', 'n2'].map((id, i) => ({

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { TimeoutError } from '../../../src/errors.ts'
+import { TimeoutError } from '../../../src/common/errors.ts'
 import { fakeWorld } from '../support/fake-context.ts'
 
 describe('balsa transfer-leader', () => {

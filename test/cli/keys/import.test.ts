@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
 import { before, describe, it } from 'node:test'
 import { toPairs } from '../../../src/client/calls/arguments.ts'
-import { InvalidArgumentError, OutcomeUnknownError } from '../../../src/errors.ts'
+import { InvalidArgumentError, OutcomeUnknownError } from '../../../src/common/errors.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { entry, type FakeMethods, fakeWorld } from '../support/fake-context.ts'
 

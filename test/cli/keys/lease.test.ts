@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { formatTimeLeft } from '../../../src/cli/input/values.ts'
-import { PermissionDeniedError, UnavailableError } from '../../../src/errors.ts'
+import { PermissionDeniedError, UnavailableError } from '../../../src/common/errors.ts'
 import { LiveCluster } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa } from '../support/balsa.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { DamagedDataError } from '../../../src/errors.ts'
+import { DamagedDataError } from '../../../src/common/errors.ts'
 import { keyNumber } from '../../../src/kv/layout.ts'
 import type { KvTuning } from '../../../src/kv/limits.ts'
 import type { KeyRecord } from '../../../src/kv/types.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { MAX_CLOCK_DRIFT } from '../../../src/clock.ts'
+import { MAX_CLOCK_DRIFT } from '../../../src/common/clock.ts'
 import { leaseMsOf } from '../../../src/replica/wiring/core-options.ts'
 
 describe('a lease', () => {

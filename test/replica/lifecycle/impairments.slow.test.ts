@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { NodeConfig } from '../../../src/config/config.ts'
-import type { StopError } from '../../../src/errors.ts'
+import type { StopError } from '../../../src/common/errors.ts'
 import { type Impairment, IMPAIRMENTS } from '../../../src/replica/lifecycle/follower-health.ts'
-import { GIB, MIB } from '../../../src/units.ts'
+import { GIB, MIB } from '../../../src/common/units.ts'
 import { memberChange } from '../../../src/wire/admin/members.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
 

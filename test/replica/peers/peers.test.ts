@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { DiskError, OlderCopyError } from '../../../src/errors.ts'
+import { DiskError, OlderCopyError } from '../../../src/common/errors.ts'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
 import { configurationOf } from '../../../src/raft/configuration.ts'
 import { isOlderCopy } from '../../../src/replica/peers/older-copies.ts'

@@ -7,7 +7,7 @@ import { stateReplaced, tooBusy } from '../../../src/replica/refusals.ts'
 import { WaitingReads } from '../../../src/replica/reads/waiting-reads.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { NO_ARCHIVE_OR_STANDBY } from '../../../src/wire/recovery/archive-and-standby.ts'
-import { Scheduler } from '../../../src/scheduler.ts'
+import { Scheduler } from '../../../src/common/scheduler.ts'
 
 const STOPPING = { ...tooBusy(), code: 'UNAVAILABLE' } as const
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { conditionsOf } from '../../../src/replica/health/conditions.ts'
-import { MIB } from '../../../src/units.ts'
+import { MIB } from '../../../src/common/units.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
 
 /** 4 Mbit/s. */

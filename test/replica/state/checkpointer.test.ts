@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { systemClock } from '../../../src/clock.ts'
-import { BrokenInvariantError, DiskError, UnavailableError } from '../../../src/errors.ts'
+import { systemClock } from '../../../src/common/clock.ts'
+import { BrokenInvariantError, DiskError, UnavailableError } from '../../../src/common/errors.ts'
 import { KvStateMachine } from '../../../src/kv/state-machine.ts'
 import type { Checkpoint } from '../../../src/kv/types.ts'
 import { Checkpointer } from '../../../src/replica/state/checkpointer.ts'
 import { MemoryStateStore } from '../../../src/storage/memory-stores.ts'
 import { verifySnapshot } from '../../../src/storage/snapshot/builder.ts'
 import { LogMaker, put } from '../../kv/support.ts'
-import { Scheduler } from '../../../src/scheduler.ts'
+import { Scheduler } from '../../../src/common/scheduler.ts'
 
 /** A store whose writes complete when the test says so. */
 class GatedStore extends MemoryStateStore {

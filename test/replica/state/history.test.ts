@@ -14,7 +14,7 @@ import { type ErrorDetail, refusal } from '../../../src/wire/errors/error-detail
 import type { ReadResponse } from '../../../src/wire/keys/reads.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { DriverFixture, RecordedWrite } from '../support/driven.ts'
-import { Scheduler } from '../../../src/scheduler.ts'
+import { Scheduler } from '../../../src/common/scheduler.ts'
 
 const STOPPING = { ...tooBusy(), code: 'UNAVAILABLE' } as const
 

@@ -1,7 +1,7 @@
 // A program that prints the function calls of single requests as JSON, for call-budget.slow.test.ts. It needs its own process,
 // because coverage names files only if they are not bundled.
 import { Session } from 'node:inspector'
-import type { Clock } from '../../../src/clock.ts'
+import type { Clock } from '../../../src/common/clock.ts'
 import { resolveConfig } from '../../../src/config/config.ts'
 import { loadReplica } from '../../../src/replica/loading.ts'
 import { ClientAccount } from '../../../src/rpc/client-accounts.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { pino } from 'pino'
-import { Stopwatch } from '../../../src/clock.ts'
+import { Stopwatch } from '../../../src/common/clock.ts'
 import { KvStateMachine } from '../../../src/kv/state-machine.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import { configurationOf } from '../../../src/raft/configuration.ts'
@@ -12,7 +12,7 @@ import type { Pending, PendingRead, PendingWrite } from '../../../src/replica/pe
 import { Checkpointer } from '../../../src/replica/state/checkpointer.ts'
 import type { Driver } from '../../../src/replica/driver.ts'
 import { type DriverConfig, wireDriver } from '../../../src/replica/wiring/driver.ts'
-import type { StopError } from '../../../src/errors.ts'
+import type { StopError } from '../../../src/common/errors.ts'
 import { FastWrites } from '../../../src/replica/writes/fast-writes.ts'
 import type { HeldChanges } from '../../../src/wire/exchange/fast-writes.ts'
 import { MemoryLogStore, MemoryStateStore } from '../../../src/storage/memory-stores.ts'
@@ -28,7 +28,7 @@ import { ReplicaEvents } from '../../../src/replica/events.ts'
 import { READ_INDEX_FEATURE } from '../../../src/transport/hello.ts'
 import type { ReadResponse, ReadRequest } from '../../../src/wire/keys/reads.ts'
 import { SlowLog } from '../../../src/telemetry/slow-log.ts'
-import { Scheduler } from '../../../src/scheduler.ts'
+import { Scheduler } from '../../../src/common/scheduler.ts'
 
 export const TICK_MS = 10
 

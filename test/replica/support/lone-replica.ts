@@ -1,9 +1,9 @@
 import { pino } from 'pino'
-import type { Clock } from '../../../src/clock.ts'
+import type { Clock } from '../../../src/common/clock.ts'
 import { resolveConfig } from '../../../src/config/config.ts'
 import { loadReplica } from '../../../src/replica/loading.ts'
 import { Replica } from '../../../src/replica/replica.ts'
-import { Scheduler } from '../../../src/scheduler.ts'
+import { Scheduler } from '../../../src/common/scheduler.ts'
 import type { Disk } from '../../../src/storage/disk.ts'
 import type { TransportHandler } from '../../../src/transport/transport.ts'
 

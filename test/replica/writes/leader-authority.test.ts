@@ -10,7 +10,7 @@ import { LeaseKeeper } from '../../../src/replica/leases/lease-keeper.ts'
 import type { PendingWrite } from '../../../src/replica/pending.ts'
 import { tooBusy } from '../../../src/replica/refusals.ts'
 import { ownEntries } from '../../../src/replica/writes/own-entries.ts'
-import { MIB } from '../../../src/units.ts'
+import { MIB } from '../../../src/common/units.ts'
 import type { AccessChange } from '../../../src/wire/access/access-control.ts'
 import {
   decodeSessionChange,

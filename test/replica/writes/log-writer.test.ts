@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Stopwatch } from '../../../src/clock.ts'
+import { Stopwatch } from '../../../src/common/clock.ts'
 import { LOG_START } from '../../../src/raft/types.ts'
 import type { Write } from '../../../src/raft/boundary.ts'
 import type { Message } from '../../../src/raft/messages.ts'

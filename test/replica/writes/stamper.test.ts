@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { systemClock } from '../../../src/clock.ts'
+import { systemClock } from '../../../src/common/clock.ts'
 import { EntryKind } from '../../../src/raft/types.ts'
 import { ownEntry, type PendingWrite } from '../../../src/replica/pending.ts'
 import { Stamper } from '../../../src/replica/writes/stamper.ts'

@@ -2,13 +2,13 @@ import type { Caller, IncomingListener, IncomingStream } from '../../../rpc/mess
 import { decodeClientFrame, encodeServerHello, type ClientHello } from '../../../wire/exchange/frames.ts'
 import { StreamGate } from '../../../requests/rate-limits/stream-gate.ts'
 import { LeaderRelay } from './leader-relay.ts'
-import { Priority } from '../../../scheduler.ts'
+import { Priority } from '../../../common/scheduler.ts'
 import type { ExchangeHost } from './host.ts'
 import { FrameResponder } from './frame-responder.ts'
 import { submit } from './submit.ts'
 import { StreamKeepalive } from './keepalive.ts'
 import { SHORT_FRAME_BYTES, splitFrame } from './slices.ts'
-import { guarded } from '../../../error-handler.ts'
+import { guarded } from '../../../common/error-handler.ts'
 
 /** The client protocol versions that this node supports. */
 const PROTOCOL = Object.freeze({ min: 1, max: 1 })

@@ -14,7 +14,7 @@ import type { CommandResult } from '../../../wire/types.ts'
 import type { Pacing, Request, Responder } from '../../../requests/request.ts'
 import type { ExchangeHost } from './host.ts'
 import { internalStatus } from '../../../rpc/grpc-errors.ts'
-import { guarded, INTERNAL_MESSAGE } from '../../../error-handler.ts'
+import { guarded, INTERNAL_MESSAGE } from '../../../common/error-handler.ts'
 
 /** A frame is flushed early once it reaches this many bytes. */
 const FRAME_BYTES = 256 * 1024

@@ -3,7 +3,7 @@ import type { Replica } from '../../../replica/replica.ts'
 import type { PeerChannels } from '../../../requests/peer-channels.ts'
 import type { Router } from '../../../requests/router.ts'
 import type { Admission } from '../../../requests/admission.ts'
-import type { Scheduler } from '../../../scheduler.ts'
+import type { Scheduler } from '../../../common/scheduler.ts'
 
 /** The parts of a node that its Exchange streams use. */
 export interface ExchangeHost {

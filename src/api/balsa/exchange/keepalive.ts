@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../../clock.ts'
+import type { Clock, Timer } from '../../../common/clock.ts'
 
 /**
  * The keepalive interval, in milliseconds. It must stay well below the client library's `QUIET_MS`, the period of

@@ -24,7 +24,7 @@ import type { StreamGate } from '../../../requests/rate-limits/stream-gate.ts'
 import type { FrameResponder } from './frame-responder.ts'
 import type { ExchangeHost } from './host.ts'
 import { REQUESTS_PER_SLICE, SHORT_FRAME_BYTES, splitFrame } from './slices.ts'
-import { guarded } from '../../../error-handler.ts'
+import { guarded } from '../../../common/error-handler.ts'
 import { GuardedListener } from '../../../rpc/guarded-listener.ts'
 
 /** The client's side of a relay. */

@@ -6,7 +6,7 @@ import type { Command } from '../../../wire/types.ts'
 import { KV_METHODS, methodOfRead, methodOfWrite } from '../../../requests/kv-methods.ts'
 import type { ExchangeHost } from './host.ts'
 import type { FrameResponder } from './frame-responder.ts'
-import { guarded } from '../../../error-handler.ts'
+import { guarded } from '../../../common/error-handler.ts'
 
 /** Passes a request from a frame to the router, or holds it if it is the copy of a fast write. */
 export function submit(

@@ -1,4 +1,4 @@
-import { timeOfDay } from '../../../clock.ts'
+import { timeOfDay } from '../../../common/clock.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
 import {
   detailsIn,

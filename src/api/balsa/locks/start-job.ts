@@ -1,4 +1,4 @@
-import { timeOfDay } from '../../../clock.ts'
+import { timeOfDay } from '../../../common/clock.ts'
 import { CANCELED } from '../../../requests/call-guard.ts'
 import {
   detailsIn,

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../../clock.ts'
+import type { Clock, Timer } from '../../../common/clock.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import { methodOfRead, methodOfWrite } from '../../../requests/kv-methods.ts'
 import type { Method } from '../../../requests/request.ts'

@@ -18,7 +18,7 @@ import { keyRangeOf } from '../kv/ranges.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
 import type { MethodHandler } from '../calls.ts'
 import type { TokenSigner } from '../../../requests/tokens/signer.ts'
-import { timeOfDay } from '../../../clock.ts'
+import { timeOfDay } from '../../../common/clock.ts'
 
 /** Values of the `Permission.Type` enum. */
 const READ = 0

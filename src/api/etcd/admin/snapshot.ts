@@ -1,4 +1,4 @@
-import { DamagedDataError, DiskFullError, UnavailableError } from '../../../errors.ts'
+import { DamagedDataError, DiskFullError, UnavailableError } from '../../../common/errors.ts'
 import { ADMIN_ONLY } from '../../../kv/access/permissions.ts'
 import { status } from '../../../rpc/status.ts'
 import { REVISION_PROBE, MAX_CONCURRENT_BACKUPS, STALL_TIMEOUT_MS } from '../../balsa/backup-service.ts'

@@ -1,7 +1,7 @@
 import type { PlainResponse } from '../../../rpc/plain-request.ts'
-import { Priority, type Scheduler } from '../../../scheduler.ts'
+import { Priority, type Scheduler } from '../../../common/scheduler.ts'
 import type { Chunk } from './responses.ts'
-import type { ErrorHandler } from '../../../error-handler.ts'
+import type { ErrorHandler } from '../../../common/error-handler.ts'
 
 /** Small chunks are coalesced into writes of up to this many bytes. */
 const WRITE_BYTES = 64 * 1024

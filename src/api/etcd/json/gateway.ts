@@ -5,7 +5,7 @@ import { accountOf, readBody, type PlainRequest, type PlainResponse } from '../.
 import { authorizationIn, needsLeader, traceIn } from '../../../rpc/caller-headers.ts'
 import type { CallStatus } from '../../../rpc/trailers.ts'
 import { type OutgoingMessage, sizeOf } from '../../../rpc/message-framing.ts'
-import { Priority } from '../../../scheduler.ts'
+import { Priority } from '../../../common/scheduler.ts'
 import type { ResponseBody, UnaryCall } from '../../../rpc/unary-call.ts'
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../admin/maintenance.ts'
 import { type Method, methodsOf } from '../messages.ts'
@@ -20,9 +20,9 @@ import type { EtcdStream } from '../calls.ts'
 import { CountedCall } from '../../../rpc/counted-call.ts'
 import type { Handlers } from '../../../requests/interceptors.ts'
 import { unhealthyReason } from '../admin/health.ts'
-import { type ErrorHandler, guarded, INTERNAL_MESSAGE } from '../../../error-handler.ts'
+import { type ErrorHandler, guarded, INTERNAL_MESSAGE } from '../../../common/error-handler.ts'
 import { GuardedListener } from '../../../rpc/guarded-listener.ts'
-import { AbortedError } from '../../../errors.ts'
+import { AbortedError } from '../../../common/errors.ts'
 
 /** Request bodies of up to this many bytes are always accepted, regardless of the settings. */
 const MIN_BODY_LIMIT = 4 * 1024 * 1024

@@ -1,4 +1,4 @@
-import type { Clock } from '../../../clock.ts'
+import type { Clock } from '../../../common/clock.ts'
 import { methodsOf, loadEtcdProtos } from '../messages.ts'
 import { status } from '../../../rpc/status.ts'
 import type { HistogramMetric, NumberMetric } from '../../../telemetry/metrics.ts'

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../../clock.ts'
+import type { Clock, Timer } from '../../../common/clock.ts'
 import { memberIdOf } from '../node.ts'
 import type { Message } from '../../../raft/messages.ts'
 import type { NodeId } from '../../../raft/types.ts'

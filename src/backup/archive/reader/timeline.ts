@@ -1,4 +1,4 @@
-import { CompactedError, DamagedDataError, InvalidArgumentError } from '../../../errors.ts'
+import { CompactedError, DamagedDataError, InvalidArgumentError } from '../../../common/errors.ts'
 import { Lineage } from '../../../kv/history/lineage.ts'
 import type { RevisionRecord } from '../../../wire/recovery/revision-record.ts'
 import type { Archive } from '../archive.ts'

@@ -1,4 +1,4 @@
-import { UnavailableError } from '../../../errors.ts'
+import { UnavailableError } from '../../../common/errors.ts'
 
 /** A sequence of chunks. The producer must not modify a chunk after yielding it. */
 export type Content = Iterable<Uint8Array> | AsyncIterable<Uint8Array>

@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from '../../../errors.ts'
+import { InvalidArgumentError } from '../../../common/errors.ts'
 import { DirectoryStore } from './directory-store.ts'
 import type { ObjectStore } from './object-store.ts'
 import type { S3Options } from './s3-bucket.ts'

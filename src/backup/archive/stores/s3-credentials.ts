@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
-import { timeOfDay, type Clock } from '../../../clock.ts'
-import { AbortedError, PermissionDeniedError } from '../../../errors.ts'
+import { timeOfDay, type Clock } from '../../../common/clock.ts'
+import { AbortedError, PermissionDeniedError } from '../../../common/errors.ts'
 import { callService, type Network } from './s3-request.ts'
 import { s3Unavailable, safeToken } from './s3-errors.ts'
 import type { Profile, S3Settings } from './s3-settings.ts'

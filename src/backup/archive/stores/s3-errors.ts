@@ -1,4 +1,4 @@
-import { InvalidArgumentError, PermissionDeniedError, UnavailableError } from '../../../errors.ts'
+import { InvalidArgumentError, PermissionDeniedError, UnavailableError } from '../../../common/errors.ts'
 
 /** An error response. Its message may quote the credentials, so it is only searched and never shown. */
 export interface S3Failure {

@@ -1,5 +1,5 @@
 import { unescape } from 'node:querystring'
-import { InvalidArgumentError } from '../../../errors.ts'
+import { InvalidArgumentError } from '../../../common/errors.ts'
 
 /** Kept small, because parsing a page blocks the leader's event loop. */
 const PAGE_KEYS = 250

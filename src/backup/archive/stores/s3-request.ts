@@ -1,4 +1,4 @@
-import { AbortedError } from '../../../errors.ts'
+import { AbortedError } from '../../../common/errors.ts'
 import {
   type HttpOptions,
   type HttpRequest,

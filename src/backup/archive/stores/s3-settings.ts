@@ -2,8 +2,8 @@ import { readFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { devNull, homedir } from 'node:os'
 import { join } from 'node:path'
-import { InvalidArgumentError } from '../../../errors.ts'
-import { encodingOf } from '../../../text.ts'
+import { InvalidArgumentError } from '../../../common/errors.ts'
+import { encodingOf } from '../../../common/text.ts'
 import { loadPackage } from '../../../workarounds/load-package.ts'
 
 export interface S3Settings {

@@ -1,9 +1,9 @@
 import { posix } from 'node:path'
-import { InvalidArgumentError } from '../../../errors.ts'
+import { InvalidArgumentError } from '../../../common/errors.ts'
 import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
 import { parseDocument, S3Bucket, type S3Options, type S3Response } from './s3-bucket.ts'
 import { listAll, type Listing, type Page } from './s3-listing.ts'
-import { MIB } from '../../../units.ts'
+import { MIB } from '../../../common/units.ts'
 
 /** Objects are transferred in parts of this size, which bounds memory use and the work lost when a connection drops. */
 const PART_BYTES = 8 * MIB

@@ -1,4 +1,4 @@
-import { waitAtMost, timeOfDay } from '../../../clock.ts'
+import { waitAtMost, timeOfDay } from '../../../common/clock.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import { whileLeader } from '../../../replica/while-leader.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../../../wire/recovery/archive.ts'

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
-import { waitAtMost, type Clock, timeOfDay, sleep } from '../../../clock.ts'
-import { DamagedDataError, UnavailableError } from '../../../errors.ts'
+import { waitAtMost, type Clock, timeOfDay, sleep } from '../../../common/clock.ts'
+import { DamagedDataError, UnavailableError } from '../../../common/errors.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import type { Cipher } from '../../encryption.ts'
 import type { ArchiveStatus } from '../../../wire/recovery/archive.ts'

@@ -5,7 +5,7 @@ import { readTimeOfDay, readUser } from '../../../wire/log/command.ts'
 import { decodeRecovery } from '../../../wire/exchange/fast-writes.ts'
 import { hasEvent } from '../../../wire/recovery/revision-record.ts'
 import type { JournalPage, Note } from './journal-file.ts'
-import { partitionPoint } from '../../../binary-search.ts'
+import { partitionPoint } from '../../../common/binary-search.ts'
 import { nameOf } from '../../../kv/access/identity.ts'
 
 /** The estimated size of one note or lease. */

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../../clock.ts'
+import type { Clock, Timer } from '../../../common/clock.ts'
 
 /** A task that repeats at an interval, even after failures, and never runs concurrently with itself. */
 export class PeriodicTask {

@@ -1,4 +1,4 @@
-import { DamagedDataError } from '../../../errors.ts'
+import { DamagedDataError } from '../../../common/errors.ts'
 import type { StateMachine } from '../../../kv/types.ts'
 import type { ArchiveSettings } from '../../../wire/recovery/archive-and-standby.ts'
 import type { Archive } from '../archive.ts'

@@ -1,6 +1,6 @@
 import { isAbsolute, resolve, sep } from 'node:path'
-import { waitAtMost, timeOfDay } from '../../../clock.ts'
-import { diagnosisOf, InvalidArgumentError, UnavailableError } from '../../../errors.ts'
+import { waitAtMost, timeOfDay } from '../../../common/clock.ts'
+import { diagnosisOf, InvalidArgumentError, UnavailableError } from '../../../common/errors.ts'
 import type { ArchiveStatus } from '../../../wire/recovery/archive.ts'
 import { type ArchiveSettings, newArchiveDirName } from '../../../wire/recovery/archive-and-standby.ts'
 import type { ObjectStore } from '../stores/object-store.ts'

@@ -5,7 +5,7 @@ import type {
   RolePermission,
 } from '../../../client/access/access-control.ts'
 import type { Range } from '../../../client/keys/scan.ts'
-import { PermissionDeniedError } from '../../../errors.ts'
+import { PermissionDeniedError } from '../../../common/errors.ts'
 import { type CliContext, type Invocation, write } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'

@@ -6,7 +6,7 @@ import {
   type IssuerInfo,
   bindingWarning,
 } from '../../../client/access/issuers.ts'
-import { systemClock } from '../../../clock.ts'
+import { systemClock } from '../../../common/clock.ts'
 import type { Invocation, CliContext } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { readText } from '../../input/text-input.ts'

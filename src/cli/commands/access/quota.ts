@@ -7,7 +7,7 @@ import {
   usageRatio,
 } from '../../../client/admin/operator-call.ts'
 import { parseBytes } from '../../../config/setting-kinds.ts'
-import { formatBytes } from '../../../format.ts'
+import { formatBytes } from '../../../common/format.ts'
 import type { Invocation } from '../../context.ts'
 import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'

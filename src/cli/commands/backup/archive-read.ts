@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
 import type { Timeline } from '../../../backup/archive/reader/timeline.ts'
-import { systemClock } from '../../../clock.ts'
-import { UnavailableError } from '../../../errors.ts'
+import { systemClock } from '../../../common/clock.ts'
+import { UnavailableError } from '../../../common/errors.ts'
 import {
   addRestorePointOptions,
   chooseRestorePoint,

@@ -5,7 +5,7 @@ import { dirname, join, resolve } from 'node:path'
 import { Option, type Command } from 'commander'
 import { hashPassword } from '../../../client/access/access-control.ts'
 import type { RestorePoint, Timeline } from '../../../backup/archive/reader/timeline.ts'
-import { systemClock } from '../../../clock.ts'
+import { systemClock } from '../../../common/clock.ts'
 import type { NewCluster } from '../../../backup/restore.ts'
 import type { SnapshotMeta } from '../../../storage/snapshot/snapshot.ts'
 import {
@@ -54,7 +54,7 @@ import { type Progress, showProgress } from '../../output/progress.ts'
 import { interruptible } from '../../signals.ts'
 import { countsAsData, makePrivateDirectory } from '../../../storage/private-directory.ts'
 import { syncDirectory, syncFile } from '../../../storage/sync.ts'
-import { reasonOf } from '../../../system-errors.ts'
+import { reasonOf } from '../../../common/system-errors.ts'
 import { ownCommand } from '../../own-command.ts'
 
 interface RestoreFlags extends RestorePointFlags, IncompleteFlag, IdentityFlag {

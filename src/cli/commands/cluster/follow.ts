@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { callFollow } from '../../../client/admin/operator-call.ts'
-import { UnavailableError } from '../../../errors.ts'
+import { UnavailableError } from '../../../common/errors.ts'
 import { followStatusOf } from '../../../health/progress.ts'
 import { describeStandby, summaryOf } from '../../../health/summaries.ts'
 import type { Invocation } from '../../context.ts'

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { checkHealth, HealthService, type HealthState } from '../../../client/admin/health.ts'
 import type { TlsOptions } from '../../../client/access/credentials.ts'
-import { ResourceExhaustedError } from '../../../errors.ts'
+import { ResourceExhaustedError } from '../../../common/errors.ts'
 import { accessAdvice } from '../../output/access-advice.ts'
 import { write, type Invocation } from '../../context.ts'
 import { ExitCode } from '../../failure.ts'

@@ -1,6 +1,6 @@
 import type { Logger } from 'pino'
 import type { NodeConfig } from '../../../config/config.ts'
-import { DamagedDataError, OlderCopyError, DiskFullError } from '../../../errors.ts'
+import { DamagedDataError, OlderCopyError, DiskFullError } from '../../../common/errors.ts'
 import type { Joiner } from '../../../server/joiner.ts'
 import { setAsideCopies, setDirectoryAside } from '../../../storage/recovery/set-aside.ts'
 

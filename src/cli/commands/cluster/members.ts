@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
 import type { ChangeOptions, Member, MemberChange } from '../../../client/admin/members.ts'
-import { UnavailableError } from '../../../errors.ts'
+import { UnavailableError } from '../../../common/errors.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode, UnfinishedError } from '../../failure.ts'
 import { printExitReason, printTable, withClient, type Call } from '../../with-client.ts'

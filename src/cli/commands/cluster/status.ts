@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import type { ClusterStatus, NodeStatus } from '../../../client/admin/status.ts'
-import { formatBytes } from '../../../format.ts'
+import { formatBytes } from '../../../common/format.ts'
 import { remedyOf } from '../../../health/conditions.ts'
 import { isRunning } from '../../../health/missing-status.ts'
 import { conditionOf, problemsOf } from '../../../health/problems.ts'

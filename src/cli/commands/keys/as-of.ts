@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { levelHeldError } from '../../../client/network/refusals.ts'
 import { type RevisionAtTime, TIMES_LEVEL } from '../../../client/keys/times.ts'
-import { CompactedError } from '../../../errors.ts'
+import { CompactedError } from '../../../common/errors.ts'
 import { callOptions } from '../../global-options.ts'
 import { parseRevision } from '../../input/option-values.ts'
 import { formatTime, timeOption } from '../../input/times.ts'

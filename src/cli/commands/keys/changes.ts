@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander'
 import type { Change } from '../../../client/calls/results.ts'
 import type { RevisionAtTime } from '../../../client/keys/times.ts'
-import { CompactedError } from '../../../errors.ts'
+import { CompactedError } from '../../../common/errors.ts'
 import { type Invocation, print, write } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { parseRevision } from '../../input/option-values.ts'

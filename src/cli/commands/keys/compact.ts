@@ -4,7 +4,7 @@ import { parseRevision } from '../../input/option-values.ts'
 import { ExitCode } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
 import { printResult, withClient, type Call } from '../../with-client.ts'
-import { CompactedError } from '../../../errors.ts'
+import { CompactedError } from '../../../common/errors.ts'
 
 /** `balsa compact R`: deletes the history before revision R. */
 export function addCompact(program: Command, invocation: Invocation): void {

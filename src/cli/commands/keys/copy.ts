@@ -13,7 +13,7 @@ import { DEFAULT_LIMITS, type ReadOptions } from '../../../client/calls/argument
 import type { Entry } from '../../../client/calls/results.ts'
 import { keyRange } from '../../../client/keys/scan.ts'
 import type { If, Operation } from '../../../client/keys/transaction.ts'
-import { TimeoutError } from '../../../errors.ts'
+import { TimeoutError } from '../../../common/errors.ts'
 import { KeyWarning } from '../../output/key-names.ts'
 import { expiringAmong, ignoreEndedLease, type KeepTtlFlag, latest, liveLeases } from './lifetimes.ts'
 

@@ -7,7 +7,7 @@ import { addNotationOptions, decode, display, type NotationFlags, notationOf } f
 import { printExitReason, printResult, suggestPrefix, withClient, type Call } from '../../with-client.ts'
 import { showProgress } from '../../output/progress.ts'
 import type { BatchProgress } from '../../../client/keys/batches.ts'
-import { formatCount } from '../../../format.ts'
+import { formatCount } from '../../../common/format.ts'
 
 /**
  * Deleting a range of millions of keys takes longer than other calls. The command still fails early if a majority is

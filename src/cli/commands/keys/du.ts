@@ -7,7 +7,7 @@ import {
   usageRatio,
   type UsageReport,
 } from '../../../client/admin/inspection.ts'
-import { formatBytes, formatCount } from '../../../format.ts'
+import { formatBytes, formatCount } from '../../../common/format.ts'
 import { fitColumns } from '../../output/columns.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode } from '../../failure.ts'

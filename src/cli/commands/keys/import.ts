@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
-import { BalsaError } from '../../../errors.ts'
-import { TextError } from '../../../text.ts'
+import { BalsaError } from '../../../common/errors.ts'
+import { TextError } from '../../../common/text.ts'
 import { type Invocation, print, write } from '../../context.ts'
 import { escapeField } from '../../output/escape.ts'
 import { ExitCode, ImportError, UsageError } from '../../failure.ts'

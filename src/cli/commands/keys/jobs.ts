@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
 import { JOB_STATES, type JobInfo, latestJobs } from '../../../client/jobs/admin.ts'
-import { formatCount } from '../../../format.ts'
+import { formatCount } from '../../../common/format.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode } from '../../failure.ts'
 import { integerParser } from '../../input/option-values.ts'

@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError } from 'commander'
-import { BalsaError, PermissionDeniedError } from '../../../errors.ts'
+import { BalsaError, PermissionDeniedError } from '../../../common/errors.ts'
 import { type Invocation, print, write } from '../../context.ts'
 import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'

@@ -3,7 +3,12 @@ import type { LeaseInfo } from '../../../client/leases/lease-admin.ts'
 import { HAS_NO_RATE_LIMITS } from '../../../client/network/rate-limit-probe.ts'
 import type { Entry } from '../../../client/calls/results.ts'
 import { keyAfter, keyString } from '../../../client/keys/scan.ts'
-import { BalsaError, InvalidArgumentError, PermissionDeniedError, TimeoutError } from '../../../errors.ts'
+import {
+  BalsaError,
+  InvalidArgumentError,
+  PermissionDeniedError,
+  TimeoutError,
+} from '../../../common/errors.ts'
 import { callOptions } from '../../global-options.ts'
 import type { Call } from '../../with-client.ts'
 

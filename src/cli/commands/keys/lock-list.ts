@@ -4,7 +4,7 @@ import {
   InspectionClient,
   withTidyValue,
 } from '../../../client/admin/inspection.ts'
-import { formatCount } from '../../../format.ts'
+import { formatCount } from '../../../common/format.ts'
 import { fitColumns, type FittedColumn } from '../../output/columns.ts'
 import { ExitCode } from '../../failure.ts'
 import { createColors } from '../../output/terminal.ts'

@@ -3,7 +3,7 @@ import type { Leadership, Lock } from '../../../client/locks/locks.ts'
 import type { QueueOptions } from '../../../client/locks/queue.ts'
 import { ownerOfDetails } from '../../../client/jobs/admin.ts'
 import { MAX_LISTED } from '../../../client/admin/inspection.ts'
-import { BalsaError, JobNotRecordedError, LockLostError } from '../../../errors.ts'
+import { BalsaError, JobNotRecordedError, LockLostError } from '../../../common/errors.ts'
 import { type Invocation, write } from '../../context.ts'
 import { durationOption, integerParser, parseCount, MAX_TTL_DAYS } from '../../input/option-values.ts'
 import {

@@ -17,7 +17,7 @@ import {
   notationOf,
 } from '../../input/values.ts'
 import { graceOption, Job, type JobResult } from '../../job.ts'
-import { BalsaError } from '../../../errors.ts'
+import { BalsaError } from '../../../common/errors.ts'
 import { accessAdvice } from '../../output/access-advice.ts'
 import { formatRevision, jsonRevisionTime, LONG_HELP } from '../../output/revision-times.ts'
 

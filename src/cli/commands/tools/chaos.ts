@@ -16,7 +16,7 @@ import { stopSignal } from '../../signals.ts'
 import { createColors, type Colors } from '../../output/terminal.ts'
 import { readText } from '../../input/text-input.ts'
 import type { ChaosEvent, Snapshot } from '../../../tools/chaos/run.ts'
-import { reasonOf } from '../../../system-errors.ts'
+import { reasonOf } from '../../../common/system-errors.ts'
 
 interface ChaosFlags {
   readonly dir: string

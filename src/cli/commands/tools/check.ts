@@ -19,7 +19,7 @@ import { parseCount } from '../../input/option-values.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
 import { readText, sourceName } from '../../input/text-input.ts'
-import { reasonOf } from '../../../system-errors.ts'
+import { reasonOf } from '../../../common/system-errors.ts'
 
 interface CheckFlags {
   readonly model?: ModelName

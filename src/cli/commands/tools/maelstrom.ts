@@ -1,6 +1,6 @@
 import { Option, type Command } from 'commander'
 import { pino } from 'pino'
-import { systemClock } from '../../../clock.ts'
+import { systemClock } from '../../../common/clock.ts'
 import { READ_MODES } from '../../../tools/maelstrom/store.ts'
 import type { MaelstromSettings } from '../../../tools/maelstrom/node.ts'
 import type { CliContext, Invocation } from '../../context.ts'

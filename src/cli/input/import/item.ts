@@ -1,4 +1,4 @@
-import { TextError } from '../../../text.ts'
+import { TextError } from '../../../common/text.ts'
 
 /** A key to import, and the line where the file defines it. */
 export interface Item {

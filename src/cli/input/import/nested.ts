@@ -12,7 +12,7 @@ import {
 } from 'yaml'
 import stripJsonComments from 'strip-json-comments'
 import { type Item, lineError } from './item.ts'
-import { partitionPoint } from '../../../binary-search.ts'
+import { partitionPoint } from '../../../common/binary-search.ts'
 
 /** Aliases can form a cycle, or expand a small file exponentially. */
 const MAX_DEPTH = 100

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
-import { type JsonPart, JsonSplitter, parseJson } from '../../../json.ts'
-import { TextError } from '../../../text.ts'
+import { type JsonPart, JsonSplitter, parseJson } from '../../../common/json.ts'
+import { TextError } from '../../../common/text.ts'
 import { decode } from '../values.ts'
 import { type Item, lineError, type Warn } from './item.ts'
 

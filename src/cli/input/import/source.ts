@@ -1,5 +1,5 @@
 import { basename } from 'node:path'
-import { JsonSplitter } from '../../../json.ts'
+import { JsonSplitter } from '../../../common/json.ts'
 import type { CliContext } from '../../context.ts'
 import { UsageError } from '../../failure.ts'
 import { sourceName, textChunks, utf8OrLatin1 } from '../text-input.ts'

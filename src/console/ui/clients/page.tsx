@@ -1,5 +1,5 @@
 import { useRef, useState } from 'preact/hooks'
-import { formatBytes, formatCount, formatDuration } from '../../../format.ts'
+import { formatBytes, formatCount, formatDuration } from '../../../common/format.ts'
 import type { ClientInfo } from '../../../wire/admin/clients.ts'
 import { type ClientColumn, type ClientsQuery, LOAD_COLUMNS } from '../../clients/types.ts'
 import { call } from '../calls.ts'

@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks'
-import { formatBytes, formatCount, formatDuration } from '../../../format.ts'
+import { formatBytes, formatCount, formatDuration } from '../../../common/format.ts'
 import type { HotKeyRow, SlowRequestRow } from '../../clients/types.ts'
 import { MoreRows, ROW_STEPS } from '../live-list.tsx'
 import { type Column, KeyLink, Table, Untrusted } from '../table.tsx'

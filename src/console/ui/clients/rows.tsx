@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks'
-import { formatCount } from '../../../format.ts'
+import { formatCount } from '../../../common/format.ts'
 import type { ClientInfo } from '../../../wire/admin/clients.ts'
 import type { ClientRow } from '../../clients/types.ts'
 import { Untrusted } from '../table.tsx'

@@ -1,5 +1,5 @@
 import type { ComponentChildren } from 'preact'
-import { formatBytes, formatCount, formatDuration } from '../../../format.ts'
+import { formatBytes, formatCount, formatDuration } from '../../../common/format.ts'
 import { isArchiveFailing, isStandbyFailing, isStandbyLagging } from '../../../health/progress.ts'
 import { describeArchive, describeStandby } from '../../../health/summaries.ts'
 import type { ClusterState } from './use-cluster.ts'

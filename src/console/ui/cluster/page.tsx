@@ -1,6 +1,6 @@
 import './cluster.css'
 import { useState } from 'preact/hooks'
-import { formatBytes, formatCount } from '../../../format.ts'
+import { formatBytes, formatCount } from '../../../common/format.ts'
 import { type ActivityMetric, metricOf, formatMetric } from '../../../health/activity.ts'
 import { remedyOf } from '../../../health/conditions.ts'
 import { summaryOf } from '../../../health/summaries.ts'

@@ -1,5 +1,5 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
-import { formatCount, formatDuration } from '../../../format.ts'
+import { formatCount, formatDuration } from '../../../common/format.ts'
 import { JOB_STATES, type JobInfo } from '../../../coordination/job-record.ts'
 import { ErrorNotice } from '../components.tsx'
 import { bytesOf, unescapeKey } from '../keys/bytes.ts'

@@ -1,4 +1,4 @@
-import { formatBytes } from '../../../format.ts'
+import { formatBytes } from '../../../common/format.ts'
 import type { Preview } from '../../keys/types.ts'
 import { bytesOf, hexOf, INVISIBLE, textOf } from './bytes.ts'
 

@@ -1,4 +1,4 @@
-import { formatBytes, formatCount } from '../../../format.ts'
+import { formatBytes, formatCount } from '../../../common/format.ts'
 import type { QuotaState } from '../../keys/types.ts'
 import { escapeKey } from './bytes.ts'
 import { pluralize } from './labels.ts'

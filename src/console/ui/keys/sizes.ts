@@ -1,4 +1,4 @@
-import { formatBytes } from '../../../format.ts'
+import { formatBytes } from '../../../common/format.ts'
 import type { Bytes, Sizes } from '../../keys/types.ts'
 
 /** Formats the size of a folder directly under `prefix`. Empty if the folder is newer than the measurement. */

@@ -1,5 +1,5 @@
 import { useState } from 'preact/hooks'
-import { formatCount, formatDuration } from '../../../format.ts'
+import { formatCount, formatDuration } from '../../../common/format.ts'
 import type { ContenderRow, LeaseRow, LockRow, OwnerRow } from '../../locks/types.ts'
 import { ErrorNotice } from '../components.tsx'
 import { escapeKey, unescapeKey } from '../keys/bytes.ts'

@@ -3,7 +3,7 @@ import { useEffect, useState } from 'preact/hooks'
 import type { Election, ElectionEvent } from '../../raft/types.ts'
 import { replayScene, Ring } from './ring.tsx'
 import { isUnanswered, messageOf, outcomeOf, describeEvent } from './labels.ts'
-import { formatElapsed } from '../../../format.ts'
+import { formatElapsed } from '../../../common/format.ts'
 
 /** How long a replay shows each step. */
 const STEP_MS = 1200

@@ -1,5 +1,5 @@
 import type { Election, ElectionEvent, RaftOverview, Role, ShownNode } from '../../raft/types.ts'
-import { formatElapsed } from '../../../format.ts'
+import { formatElapsed } from '../../../common/format.ts'
 
 export const ROLE_NAMES: Readonly<Record<Role, string>> = Object.freeze({
   follower: 'follower',

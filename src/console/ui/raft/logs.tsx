@@ -2,7 +2,7 @@ import type { JSX } from 'preact'
 import { useState } from 'preact/hooks'
 import { SHOWN_ENTRIES, type ShownNode, type Stage, STAGES } from '../../raft/types.ts'
 import { roleOf } from './labels.ts'
-import { formatElapsed } from '../../../format.ts'
+import { formatElapsed } from '../../../common/format.ts'
 
 const STAGE_NAMES: Readonly<Record<Stage, string>> = Object.freeze({
   appended: 'appended',

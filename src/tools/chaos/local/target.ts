@@ -4,14 +4,14 @@ import { readFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import type { Connector } from '../../../client/network/runtime.ts'
 import { grpcConnector } from '../../../client/network/grpc-connector.ts'
-import { type Clock, systemClock } from '../../../clock.ts'
+import { type Clock, systemClock } from '../../../common/clock.ts'
 import { FaultsError } from '../faults-error.ts'
 import { type LinkFaults, NO_LINK_FAULTS } from '../relay/link-faults.ts'
 import type { ChaosTarget, FaultKind, Slowness } from '../target.ts'
 import { pollUntilOk } from '../waiting.ts'
 import { callLoopback } from './loopback-server.ts'
 import { isProcessAlive, pidFromStatus } from './processes.ts'
-import { reasonOf } from '../../../system-errors.ts'
+import { reasonOf } from '../../../common/system-errors.ts'
 
 /** How long to wait for a process to exit or a node to start. */
 const PROCESS_TIMEOUT_MS = 20_000

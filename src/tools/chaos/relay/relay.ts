@@ -1,5 +1,5 @@
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net'
-import { type Clock, systemClock, type Timer } from '../../../clock.ts'
+import { type Clock, systemClock, type Timer } from '../../../common/clock.ts'
 import { type LinkFaults, linkState, NO_LINK_FAULTS, type LinkState } from './link-faults.ts'
 
 const HOST = '127.0.0.1'

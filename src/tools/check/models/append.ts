@@ -1,5 +1,5 @@
 import type { Model, Operation } from '../types.ts'
-import { partitionPoint } from '../../../binary-search.ts'
+import { partitionPoint } from '../../../common/binary-search.ts'
 
 export type AppendInput =
   | { readonly op: 'get' }

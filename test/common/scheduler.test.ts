@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { PassThrough } from 'node:stream'
 import { describe, it } from 'node:test'
-import { ManualClock } from './support/manual-clock.ts'
-import { Scheduler, Priority, TURN_LIMITS_MS } from '../src/scheduler.ts'
-import { socketReader } from '../src/rpc/socket-reader.ts'
-import { systemClock } from '../src/clock.ts'
+import { ManualClock } from '../support/manual-clock.ts'
+import { Scheduler, Priority, TURN_LIMITS_MS } from '../../src/common/scheduler.ts'
+import { socketReader } from '../../src/rpc/socket-reader.ts'
+import { systemClock } from '../../src/common/clock.ts'
 
 describe('the scheduler', () => {
   it('runs work immediately while there is time, then yields to the event loop and light connections', async () => {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import fc from 'fast-check'
-import { ChurnMap } from '../src/churn-map.ts'
+import { ChurnMap } from '../../src/common/churn-map.ts'
 
 it('a ChurnMap keeps the same entries and order as a Map across rebuilds', () => {
   const changes = fc.array(fc.tuple(fc.boolean(), fc.nat(40)), { minLength: 600, maxLength: 1000 })

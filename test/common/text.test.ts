@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { JsonSplitter, parseJson } from '../src/json.ts'
-import { TextError, decodeText, TextReader } from '../src/text.ts'
+import { JsonSplitter, parseJson } from '../../src/common/json.ts'
+import { TextError, decodeText, TextReader } from '../../src/common/text.ts'
 
 const TEXT = 'café\r\n日本 ©\n\u{1f600}\ufffd\n'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { FairQueue } from '../src/fair-queue.ts'
+import { FairQueue } from '../../src/common/fair-queue.ts'
 
 type Job = { readonly source: string; readonly ms: number }
 

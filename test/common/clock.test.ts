@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { syncBuiltinESMExports } from 'node:module'
 import { it } from 'node:test'
 import timers from 'node:timers'
-import { systemClock, waitAtMost } from '../src/clock.ts'
-import { startTimer } from '../src/rpc/timeouts.ts'
-import { ManualClock } from './support/manual-clock.ts'
+import { systemClock, waitAtMost } from '../../src/common/clock.ts'
+import { startTimer } from '../../src/rpc/timeouts.ts'
+import { ManualClock } from '../support/manual-clock.ts'
 
 it('a limited wait returns the result, or undefined once the time is up', async () => {
   const clock = new ManualClock()
