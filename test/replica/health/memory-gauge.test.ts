@@ -12,7 +12,7 @@ import { ManualClock } from '../../support/manual-clock.ts'
 const MIB = 1024 * 1024
 const SMALL = indexBudgetsFor(256 * MIB)
 
-const put = (key: string) => ({ type: 'put', key: Buffer.from(key) }) as unknown as Operation
+const put = (key: string) => ({ type: 'put', key: Buffer.from(key), value: Buffer.from('v') }) as const
 
 /** The guard of n1, which has the key `old`, and a peer n2. */
 async function guarded(ownBytes: number, peerBytes?: number, voters = ['n1', 'n2']) {
@@ -48,7 +48,7 @@ describe('the memory guard', () => {
     await use(SMALL.liveBytes)
     assert.deepEqual([refusal(put('new'))?.code, refusal(put('new'))?.lasting], ['RESOURCE_EXHAUSTED', true])
     assert.equal(refusal(put('old')), undefined)
-    const transaction = { type: 'transaction', then: [put('old')], otherwise: [put('new')] }
+    const transaction = { type: 'transaction', conditions: [], then: [put('old')], otherwise: [put('new')] }
     assert.ok(refusal(transaction as unknown as Operation))
     assert.ok(refusal({ type: 'grantLease', lease: 1n, ttlMs: 1000 }))
     await use(0.97 * SMALL.liveBytes)

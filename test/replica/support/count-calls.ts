@@ -112,7 +112,7 @@ class CountedProcess extends Process {
   /** Its timers go through `deliver`, like all other events. Reads count as the calls of the system clock would. */
   readonly countedClock: Clock = {
     now: () => {
-      counter.add('clock.ts now', 1)
+      counter.add('common/clock.ts now', 1)
       return this.clock.now()
     },
     after: (milliseconds, run) => this.clock.after(milliseconds, () => this.deliver(run)),
