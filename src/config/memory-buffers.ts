@@ -82,7 +82,7 @@ export const BUFFERS = {
   },
   forwardStream: {
     holds: 'forwarded writes not yet sent',
-    divisor: 16,
+    divisor: 8,
     minimum: '`--max-waiting-bytes`',
     maxBytes: 32 * MIB,
     part: 'unsent to peers',
