@@ -1,5 +1,5 @@
 import type { Codec, MessageType } from '../encoding/codec.ts'
-import { Level } from '../feature-level.ts'
+import type { Level } from '../feature-level.ts'
 import type { KeyRange } from '../keys/range.ts'
 import type { CommandResult } from '../keys/results.ts'
 import type { CommandOf } from '../unary/header.ts'
