@@ -20,7 +20,8 @@ const PLACEHOLDER: PendingWrite = Object.freeze({
  * called when the leadership ends, before another entry is applied.
  */
 export class AppendedWrites {
-  /** The size of the waiting writes. */
+  /** The number and the size of the waiting writes. The driver reads them in every cycle. */
+  count = 0
   bytes = 0
   readonly #onEnd: (write: PendingWrite) => void
   /** The write at `#head` corresponds to the entry at `#headIndex`, the next write to the next entry, and so on. */
@@ -31,10 +32,6 @@ export class AppendedWrites {
   /** @param onEnd called for each write, before its response */
   constructor(onEnd: (write: PendingWrite) => void) {
     this.#onEnd = onEnd
-  }
-
-  get count(): number {
-    return this.#writes.length - this.#head
   }
 
   get all(): PendingWrite[] {
@@ -61,6 +58,7 @@ export class AppendedWrites {
       for (; next < first; next++) this.#writes.push(PLACEHOLDER)
       for (const write of batch) this.#writes.push(write)
     }
+    this.count = this.#writes.length - this.#head
     return bytes
   }
 
@@ -72,6 +70,7 @@ export class AppendedWrites {
     // Under constant load, the array is shortened only after thousands of writes, each of which may hold megabytes.
     this.#writes[this.#head++] = PLACEHOLDER
     this.#headIndex++
+    this.count--
     this.bytes -= write.data.length
     this.#onEnd(write)
     // An error only means that this entry did nothing. An earlier entry for the same write may have been executed.
@@ -85,6 +84,7 @@ export class AppendedWrites {
     const writes = this.all
     this.#writes = []
     this.#head = 0
+    this.count = 0
     this.bytes = 0
     for (const write of writes) this.#onEnd(write)
     for (const { request } of writes) request?.fail(outcomeUnknown)

@@ -9,40 +9,36 @@ export const MAX_WEIGHT = 2
  */
 export class WeightGate {
   deferredBytes = 0
-  #deferred: PendingWrite[] = []
+  deferred: PendingWrite[] = []
   /** The number of deferred writes of each session. */
   readonly #sessions = new Map<number, number>()
   /** The total weight of the writes that are queued or in the log, and the number that have any. */
   #weight = 0
   #weighted = 0
 
-  get deferred(): readonly PendingWrite[] {
-    return this.#deferred
-  }
-
   /** Keeps the write and returns true, unless it may be queued now. */
   defer(write: PendingWrite): boolean {
     const { session, weight } = write
-    const isBehind = this.#deferred.length > 0 && (weight !== undefined || this.#sessions.has(session!))
+    const isBehind = this.deferred.length > 0 && (weight !== undefined || this.#sessions.has(session!))
     if (!isBehind && (weight === undefined || this.#weight < MAX_WEIGHT)) return false
-    this.#deferred.push(write)
+    this.deferred.push(write)
     this.#count(write, 1)
     return true
   }
 
   /** Removes the oldest deferred write, if there is room for it by now. */
   takeNext(): PendingWrite | undefined {
-    const [write] = this.#deferred
+    const [write] = this.deferred
     if (write === undefined || (write.weight !== undefined && this.#weight >= MAX_WEIGHT)) return undefined
-    this.#deferred.shift()
+    this.deferred.shift()
     this.#count(write, -1)
     return write
   }
 
   /** Removes deferred writes, whether or not there is room. */
   takeAll(matches: (write: PendingWrite) => boolean = () => true): PendingWrite[] {
-    const taken = this.#deferred.filter(matches)
-    this.#deferred = this.#deferred.filter((write) => !matches(write))
+    const taken = this.deferred.filter(matches)
+    this.deferred = this.deferred.filter((write) => !matches(write))
     for (const write of taken) this.#count(write, -1)
     return taken
   }
