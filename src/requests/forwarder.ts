@@ -95,7 +95,9 @@ export class Forwarder {
     const { request } = attempt
     try {
       const isClientWrite = request.method.kind === 'command' && request.caller.isNode !== true
-      if (isClientWrite && this.#isBackedUp()) return this.#outcomes.end(attempt)?.fail(tooBusy())
+      const isFull = isClientWrite && this.#outcomes.bytes >= this.#maxBytes
+      if (isFull && this.#deps.clock.now() - this.#fullSince >= MAX_BURST_MS)
+        return this.#outcomes.end(attempt)?.fail(tooBusy())
       const isShared = isClientWrite && this.#deps.replica.peerHas(leader, FORWARD_FEATURE)
       const command = isShared ? encodeCommand(request.body as Command) : undefined
       if (isClientWrite) this.#count(attempt, command?.length ?? sizeOfRequest(request))
@@ -112,10 +114,6 @@ export class Forwarder {
       if (!(error instanceof WireError)) throw error
       request.fail(invalid(error.message))
     }
-  }
-
-  #isBackedUp(): boolean {
-    return this.#outcomes.bytes >= this.#maxBytes && this.#deps.clock.now() - this.#fullSince >= MAX_BURST_MS
   }
 
   #count(attempt: Attempt, bytes: number): void {

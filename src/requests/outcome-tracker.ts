@@ -61,7 +61,8 @@ export interface OutcomeTrackerDeps {
 export class OutcomeTracker {
   readonly #deps: OutcomeTrackerDeps
   readonly #mayWait: (request: Request) => boolean
-  #bytes = 0
+  /** The total size of the commands that await their outcome. */
+  bytes = 0
   #origin = 0
   #lastSequence = 0
   /** The attempts that a new term settles, by sequence number. */
@@ -107,22 +108,17 @@ export class OutcomeTracker {
     return attempt
   }
 
-  /** The total size of the commands that await their outcome. */
-  get bytes(): number {
-    return this.#bytes
-  }
-
   /** Adds a command to `bytes` until its attempt ends. */
   count(attempt: Attempt, bytes: number): void {
     attempt.bytes = bytes
-    this.#bytes += bytes
+    this.bytes += bytes
   }
 
   /** Ends an attempt. Returns its request, which the caller must complete, or undefined if it was already over. */
   end(attempt: Attempt): Request | undefined {
     if (attempt.isOver) return undefined
     attempt.isOver = true
-    this.#bytes -= attempt.bytes
+    this.bytes -= attempt.bytes
     this.#tracked.delete(attempt.sequence)
     this.#inDoubt.delete(attempt)
     return attempt.request

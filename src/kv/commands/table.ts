@@ -45,5 +45,5 @@ export function rulesOf({ type }: Operation): unknown {
 }
 
 export function isImmediate(operation: Operation): operation is ImmediateOperation {
-  return !rulesOf(operation).isLong
+  return operation.type === 'put' || !rulesOf(operation).isLong
 }

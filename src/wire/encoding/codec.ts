@@ -465,11 +465,16 @@ export const string: FieldType<string> = Object.freeze({
   read: (reader: Reader) => reader.string(),
 })
 
+/** Most numbers take one byte, and a call is slow until V8 inlines it. */
+function varintSizeCode(value: string): string {
+  return `(${value} < 0x80 ? 1 : varintSize(${value}))`
+}
+
 /** The types for which generated code calls `Reader` and `Writer` directly. `size` is code for the size without the tag. */
 const SCALARS: readonly { type: AnyType; method: string; size?: (value: string) => string }[] = [
-  { type: uint, method: 'uint', size: (value) => `varintSize(${value})` },
+  { type: uint, method: 'uint', size: varintSizeCode },
   { type: bool, method: 'bool', size: () => '1' },
-  { type: bytes, method: 'bytes', size: (value) => `varintSize(${value}.length) + ${value}.length` },
+  { type: bytes, method: 'bytes', size: (value) => `${varintSizeCode(`${value}.length`)} + ${value}.length` },
   { type: string, method: 'string' },
 ]
 

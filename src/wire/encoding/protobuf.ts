@@ -30,7 +30,7 @@ export function varintSize(value: number): number {
 
 /** The size of a bytes field. The field number must be below 16. */
 export function bytesFieldSize(length: number): number {
-  return 1 + varintSize(length) + length
+  return 1 + (length < 0x80 ? 1 : varintSize(length)) + length
 }
 
 /** The size of a bytes field that is omitted if empty. The field number must be below 16. */
@@ -157,7 +157,7 @@ export class Writer {
     this.varint((field << 3) | WireType.Fixed32)
     if (!(value >= 0 && value <= 0xffff_ffff))
       throw new WireError(`${value} is not an unsigned 32-bit integer`)
-    this.reserve(4)
+    if (this.#position + 4 > this.#buffer.length) this.reserve(4)
     this.#position = this.#buffer.writeUInt32LE(value, this.#position)
   }
 
