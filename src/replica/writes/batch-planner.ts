@@ -1,5 +1,5 @@
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
-import type { AppendedWrites } from './appended-writes.ts'
+import type { Acknowledger } from './acknowledger.ts'
 
 /**
  * The maximum size of a batch in bytes, not counting the oldest write. A disk takes barely longer to write this much
@@ -25,7 +25,7 @@ const NO_SOURCES: ReadonlySet<unknown> = new Set()
 
 /** Sizes and fills a leader's batches, so that one client cannot delay the others. It keeps each session's order. */
 export class BatchPlanner {
-  readonly #appended: Pick<AppendedWrites, 'all' | 'count'>
+  readonly #appended: Pick<Acknowledger, 'all' | 'count'>
   /** The number of upcoming batches to keep small. */
   #sharedBatches = 0
   #trialBatches = 0
@@ -33,7 +33,7 @@ export class BatchPlanner {
   /** The sources of the writes that did not fit in the last batch. */
   #backlogged: ReadonlySet<unknown> = NO_SOURCES
 
-  constructor(appended: Pick<AppendedWrites, 'all' | 'count'>) {
+  constructor(appended: Pick<Acknowledger, 'all' | 'count'>) {
     this.#appended = appended
   }
 

@@ -3,7 +3,7 @@ import type { ApplyResult } from '../../kv/types.ts'
 import type { AccessChange } from '../../wire/access/access-control.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
-import { AppendedWrites } from './appended-writes.ts'
+import { Acknowledger } from './acknowledger.ts'
 import { BatchPlanner, MAX_BATCH_BYTES } from './batch-planner.ts'
 import type { Stamper } from './stamper.ts'
 import { WeightGate } from './weight-gate.ts'
@@ -29,13 +29,13 @@ export interface ProposalLimits {
 
 /**
  * A leader's pending writes. Each passes the `WeightGate`, waits in the queue until the `BatchPlanner` picks it, and is
- * acknowledged by `AppendedWrites`. Every entry in a term comes from here, except the first one and membership changes.
+ * completed by the `Acknowledger`. Every entry in a term comes from here, except the first one and membership changes.
  */
 export class Proposals {
   readonly #limits: ProposalLimits
   readonly #stamper: Stamper | undefined
   readonly #gate = new WeightGate()
-  readonly #appended = new AppendedWrites((write) => this.#gate.release(write))
+  readonly #appended = new Acknowledger((write) => this.#gate.release(write))
   readonly #planner = new BatchPlanner(this.#appended)
   #queued: PendingWrite[] = []
   /** The writes returned by `next`, until `placed` is called. */

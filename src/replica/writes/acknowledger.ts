@@ -19,7 +19,7 @@ const PLACEHOLDER: PendingWrite = Object.freeze({
  * The index is enough, because a leader never overwrites its own entries (§5.3). Its successor may, so `failAll` must be
  * called when the leadership ends, before another entry is applied.
  */
-export class AppendedWrites {
+export class Acknowledger {
   /** The number and the size of the waiting writes. The driver reads them in every cycle. */
   count = 0
   bytes = 0
