@@ -75,16 +75,12 @@ export class Forwarder {
   readonly #outcomes: OutcomeTracker
   readonly #relayed: (request: Request) => void
   readonly #streams = new Map<NodeId, WriteStream>()
-  readonly #maxBytes: number
-  /** When the forwarded writes last grew beyond that limit. */
-  #fullSince = 0
 
   /** @param relayed called for a request whose response was relayed unchanged */
   constructor(deps: ForwarderDeps, outcomes: OutcomeTracker, relayed: (request: Request) => void) {
     this.#outcomes = outcomes
     this.#deps = deps
     this.#relayed = relayed
-    this.#maxBytes = bufferBytes('forwardedWrites', deps.config)
   }
 
   get unsentBytes(): number {
@@ -95,12 +91,11 @@ export class Forwarder {
     const { request } = attempt
     try {
       const isClientWrite = request.method.kind === 'command' && request.caller.isNode !== true
-      const isFull = isClientWrite && this.#outcomes.bytes >= this.#maxBytes
-      if (isFull && this.#deps.clock.now() - this.#fullSince >= MAX_BURST_MS)
+      if (isClientWrite && this.#outcomes.fullMs >= MAX_BURST_MS)
         return this.#outcomes.end(attempt)?.fail(tooBusy())
       const isShared = isClientWrite && this.#deps.replica.peerHas(leader, FORWARD_FEATURE)
       const command = isShared ? encodeCommand(request.body as Command) : undefined
-      if (isClientWrite) this.#count(attempt, command?.length ?? sizeOfRequest(request))
+      if (isClientWrite) this.#outcomes.count(attempt, command?.length ?? sizeOfRequest(request))
       if (command === undefined || command.length > FRAME_BYTES) return this.#call(attempt, leader)
       let stream = this.#streams.get(leader)
       if (stream?.isOpen !== true || stream.isTagged !== attempt.isTagged) {
@@ -114,12 +109,6 @@ export class Forwarder {
       if (!(error instanceof WireError)) throw error
       request.fail(invalid(error.message))
     }
-  }
-
-  #count(attempt: Attempt, bytes: number): void {
-    const room = this.#maxBytes - this.#outcomes.bytes
-    if (room > 0 && bytes >= room) this.#fullSince = this.#deps.clock.now()
-    this.#outcomes.count(attempt, bytes)
   }
 
   #call(attempt: Attempt, leader: NodeId): void {

@@ -1,6 +1,7 @@
 import { ChurnMap } from '../common/churn-map.ts'
 import type { Clock, Timer } from '../common/clock.ts'
 import type { LeaderHint } from '../common/errors.ts'
+import { bufferBytes, type BufferSettings } from '../config/memory-buffers.ts'
 import type { ApplyResult } from '../kv/types.ts'
 import type { LogEntry, LogIndex, Term } from '../raft/types.ts'
 import { notApplied } from '../replica/refusals.ts'
@@ -45,6 +46,7 @@ export interface OutcomeTrackerDeps {
   }
   readonly channels: Pick<PeerChannels, 'invoke'>
   readonly clock: Clock
+  readonly config: BufferSettings
 }
 
 /**
@@ -63,6 +65,9 @@ export class OutcomeTracker {
   readonly #mayWait: (request: Request) => boolean
   /** The total size of the commands that await their outcome. */
   bytes = 0
+  readonly #maxBytes: number
+  /** When `bytes` last reached that limit. */
+  #fullSince = 0
   #origin = 0
   #lastSequence = 0
   /** The attempts that a new term settles, by sequence number. */
@@ -84,10 +89,16 @@ export class OutcomeTracker {
   constructor(deps: OutcomeTrackerDeps, mayWait: (request: Request) => boolean) {
     this.#deps = deps
     this.#mayWait = mayWait
+    this.#maxBytes = bufferBytes('forwardedWrites', deps.config)
     this.#ledTerm = deps.replica.status.term
     deps.replica.events.status.subscribe(({ role, term }) => {
       if (role === 'leader') this.#ledTerm = term
     })
+  }
+
+  /** How long `bytes` has been at or above its limit. */
+  get fullMs(): number {
+    return this.bytes >= this.#maxBytes ? this.#deps.clock.now() - this.#fullSince : 0
   }
 
   /**
@@ -110,6 +121,8 @@ export class OutcomeTracker {
 
   /** Adds a command to `bytes` until its attempt ends. */
   count(attempt: Attempt, bytes: number): void {
+    const room = this.#maxBytes - this.bytes
+    if (room > 0 && bytes >= room) this.#fullSince = this.#deps.clock.now()
     attempt.bytes = bytes
     this.bytes += bytes
   }

@@ -363,6 +363,20 @@ describe('without a leader', () => {
     assert.deepEqual(Array.from({ length: 40 }, () => node.submit(KV_METHODS.Put, {}, put)).flat(), [])
   })
 
+  it('a deposed leader whose own writes fill the limit still forwards a burst', async () => {
+    const node = new Origin({ config: { memory: 256 * MIB } })
+    await node.clock.advance(5000)
+    await node.elect('n2')
+    const put = commandOf(NO_SESSION, { type: 'put', key: Buffer.from('k'), value: Buffer.alloc(MIB) })
+    for (let i = 0; i < 16; i++) node.submit(KV_METHODS.Put, {}, put)
+    for (const { request } of node.appended) request!.fail(leadershipLost('deposed'))
+    node.follow('n3')
+    await node.clock.advance(999)
+    assert.deepEqual(node.submit(), [])
+    await node.clock.advance(1)
+    assert.deepEqual(node.submit(), [`${tooBusy().code}, not executed`])
+  })
+
   for (const bytes of [MIB / 8, MIB]) {
     it(`a small node forwards 16 MiB in writes of ${bytes} bytes to a leader that hangs`, async () => {
       const node = new Origin({ config: { memory: 256 * MIB } })
