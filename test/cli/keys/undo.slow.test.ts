@@ -53,7 +53,11 @@ describe('balsa changes', () => {
 
   it('continues across a restore', async () => {
     const [file, dir] = [join(temporaryDirectory(), 'backup'), temporaryDirectory()]
-    assert.equal((await run(`backup ${file}`)).exitCode, 0)
+    await using source = await LiveCluster.start(temporaryDirectory(), 1, 'old')
+    await allFeatures(source.nodes)
+    await source.client.put('a/k', 'old')
+    await source.client.delete('a/k')
+    await balsaOk('backup', file, '--endpoints', source.addresses.join())
     await balsaOk('restore', file, '--dir', dir, '--nodes', '1', '--cluster-name', 'new')
     await using cluster = await LiveCluster.start(dir, 1, 'new')
     await allFeatures(cluster.nodes)
@@ -162,11 +166,11 @@ describe('an undo', () => {
   })
 
   it('writes nothing for a wrong file', async () => {
-    const revision = await currentRevision()
+    const { revision } = await client.put('listed/k', '1')
     const good = '{"put":"g","value":"1","ifRevision":0}\n'
     const plain = '{"key":"h","value":"1"}\n'
     const cases: [input: string, error: RegExp, flags?: string][] = [
-      [(await run('changes a/ --from-revision 1 --json')).text, /list of changes.*--undo/],
+      [(await run('changes listed/ --from-revision 1 --json')).text, /list of changes.*--undo/],
       [good + good, /line 2: duplicate key/],
       [good + plain, /cannot be mixed/],
       [plain + good, /cannot be mixed/],

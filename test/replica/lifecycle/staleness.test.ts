@@ -75,6 +75,35 @@ describe('a stale node', () => {
         }))
 })
 
+describe('a lagging node', () => {
+  for (const [cause, electionMs, limitMs] of [
+    ['a log write', 100, 1000],
+    ['a log write', 2000, 2000],
+    ['a state write', 1000, 1000],
+    ['a log read', 1000, 3000],
+    ['a state read', 1000, 3000],
+    ['a leader', 1000, 3000],
+  ] as const)
+    it(`has waited ${limitMs} ms for ${cause}, with an election timeout of ${electionMs} ms`, () => {
+      let now = 0
+      const waitsFor = (what: string): boolean => what === cause && now <= limitMs
+      const waitedMs = (what: string): number => (waitsFor(what) ? now : 0)
+      const logWrites = { runningMs: 0 }
+      const staleness = new Staleness(electionMs, {
+        logWrites,
+        stateBlockedMs: () => waitedMs('a state write'),
+        readingMs: (store) => waitedMs(`a ${store} read`),
+      })
+      const current = { isCaughtUp: true, isLeaderBehind: false, commit: 1, applicable: 1, applied: 1 }
+      for (now of [0, limitMs / 2, limitMs - 1, limitMs, limitMs + 1]) {
+        logWrites.runningMs = waitedMs('a log write')
+        staleness.update({ ...current, now, hasLeader: !waitsFor('a leader') })
+        assert.equal(staleness.isLagging, now === limitMs, `at ${now} ms`)
+        assert.equal(staleness.isStale, now === limitMs && cause === 'a leader')
+      }
+    })
+})
+
 describe('a leader whose log hangs', () => {
   it('has a successor well within the default timeout of a call', () =>
     SimulatedCluster.run(3, SETTINGS, (cluster) => {
