@@ -31,6 +31,7 @@ function configOf(limitMiB: number, flags: Record<string, string> = {}): NodeCon
   return resolveConfig({ flags: { id: 'n1', memory: `${limitMiB}MiB`, ...flags }, env: {} }).config
 }
 
+/** Only buffers. With Node.js, connections and the overdrafts, the sum can exceed the limit, as the manual says. */
 function worstCase(role: MemoryRole, config: NodeConfig): number {
   let bytes = 0
   for (const [name, { copies }] of ROWS)
