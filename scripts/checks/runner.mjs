@@ -15,7 +15,10 @@ export const GATE_SECONDS = 48 * 60
 const SEED = '1'
 
 /** A check starts only if it has time to take this much longer than expected. */
-const MARGIN = { factor: 1.2, seconds: 120 }
+const MARGIN = { factor: 1.6, seconds: 120 }
+
+/** A simulation needs less, because it does not fail the gate by reaching the deadline. */
+const SIMULATION_MARGIN = { factor: 1.2, seconds: 120 }
 
 /** How the simulator reports a seed that fails or hangs, as soon as it does. */
 const VIOLATION = /^seed \d+: /
@@ -68,7 +71,8 @@ async function runCheck(check, { nodeEnv, expected, deadline }, machine) {
   if (check.needsCommit && !machine.isCommitted())
     return skippedOutcome(`it needs a clean clone. Commit, and run: npm run check -- --only ${check.name}`)
   const isRequired = check.gate === 'always'
-  const latestStart = isRequired ? deadline : deadline - MARGIN.factor * expected - MARGIN.seconds
+  const margin = check.gate === 'if time' ? SIMULATION_MARGIN : MARGIN
+  const latestStart = isRequired ? deadline : deadline - margin.factor * expected - margin.seconds
   const secondsLeft = () => Math.max(0, Math.ceil(deadline - machine.uptime()))
   if (machine.uptime() < latestStart) {
     machine.print(`\n==== ${check.name}: ${commandOf(check)}`)

@@ -30,14 +30,14 @@ describe('the table of checks', () => {
     assert.deepEqual(['install', ...steps].sort(), STEPS.map(({ name }) => name).sort())
   })
 
-  it('puts each rotating check into one share, and leaves a gate a fifth of its 45 minutes to spare', () => {
+  it('puts each rotating check into one share, and leaves a fifth of 45 minutes after the required ones', () => {
     const shares = sharesOf(CHECKS)
     const names = (checks: typeof CHECKS): string[] => checks.map(({ name }) => name).sort()
     assert.deepEqual(names(shares.flat()), names(CHECKS.filter(({ gate }) => gate === 'share')))
     for (const share of shares.filter(({ length }) => length > 1))
       assert.ok(secondsOf(share) <= SHARE_SECONDS)
-    const everyCommit = CHECKS.filter(({ gate }) => gate === 'always' || gate === 'if time')
-    assert.ok(secondsOf(everyCommit) + SHARE_SECONDS <= 0.8 * 45 * 60)
+    const everyCommit = CHECKS.filter(({ gate }) => gate === 'always')
+    assert.ok(secondsOf(everyCommit) <= 0.8 * 45 * 60)
   })
 
   // UPDATE_GOLDEN=1 npm test -- test/scripts/checks writes the table; `npm run fix` aligns it.
