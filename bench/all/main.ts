@@ -12,7 +12,6 @@ import { Programs, ROOT } from './programs.ts'
 import { type Measurement, type Release, type Section, SECTIONS } from './sections.ts'
 
 const PAGE = 'docs/performance.md'
-const PLOT = 'docs/etcd.svg'
 const OUTPUT_DIR = '.cache/bench'
 
 /** Git pathspecs for everything but the documentation. */
@@ -35,8 +34,8 @@ interface Options {
 
 const program = new Command('npm run bench -- all')
   .description(
-    `Measure every figure of ${PAGE}, rewrite its tables, and redraw ${PLOT}. This takes about ` +
-      `${Math.round(secondsOf(SECTIONS) / 60)} minutes, and requires Linux, an idle machine, etcd ($ETCD) and h2load.`,
+    `Measure every figure of ${PAGE}, and rewrite its tables. This takes about ` +
+      `${Math.round(secondsOf(SECTIONS) / 60)} minutes, and requires Linux, an idle machine, etcd ($ETCD), Go and h2load.`,
   )
   .option('--only <list>', `sections to measure, of ${NAMES.join(', ')}`, listOf(oneOf(NAMES)))
   .option(
@@ -125,14 +124,13 @@ async function measure(section: Section, options: Options, signal: AbortSignal):
 }
 
 async function save(name: string, measured: Measurement, origin: Origin, { quick }: Options): Promise<void> {
-  const { markdown, plot } = measured
+  const { markdown } = measured
   const file = join(ROOT, PAGE)
   console.log(`\n${await formatted(markdown, file)}`)
   // Read the page each time, because its prose may be edited during the run.
   const page = withSection(await readFile(file, 'utf8'), { name, markdown }, origin, hardware())
   if (quick) return
   await writeFile(file, await formatted(page, file))
-  if (plot !== undefined) await writeFile(join(ROOT, PLOT), plot)
 }
 
 function hardware(): string {

@@ -1,13 +1,12 @@
 import { execFileSync } from 'node:child_process'
 import type { Outcome } from '../availability/rounds.ts'
 import { conditionsTable, type Part, type PartResult } from '../conditions/table.ts'
-import type { Run } from '../etcd/pairs.ts'
 import { PROGRAMS } from '../etcd/preconditions.ts'
-import { ratiosOf, throughputPlot } from '../etcd/report.ts'
 import type { KeyMemory } from '../key-memory.ts'
 import { type DataSet, diskBytesOf } from '../large/data.ts'
 import type { Row } from '../measure.ts'
 import type { Summary } from '../overload-summary.ts'
+import { type Result, workloadTables } from '../workloads/table.ts'
 import type { Programs } from './programs.ts'
 import * as tables from './tables.ts'
 
@@ -25,8 +24,6 @@ export interface Context {
 
 export interface Measurement {
   readonly markdown: string
-  /** The content of docs/etcd.svg. */
-  readonly plot?: string
 }
 
 /** One block of docs/performance.md. The page's prose describes these settings, so change both together. */
@@ -48,7 +45,7 @@ const RECOVERED_STORE: DataSet = { keys: 500_000, valueBytes: 2000 }
 
 /** The large store is last, because it keeps the disk busy for a while after it has been removed. */
 export const SECTIONS: readonly Section[] = Object.freeze([
-  { name: 'ratios', seconds: 170, needsEtcd: true, measure: ratios },
+  { name: 'ratios', seconds: 600, needsEtcd: true, diskBytes: 10e9, measure: ratios },
   { name: 'duel', seconds: 220, needsEtcd: true, measure: duel },
   { name: 'serial', seconds: 90, needsEtcd: true, measure: serial },
   { name: 'throughput', seconds: 40, measure: throughput },
@@ -67,11 +64,8 @@ export const SECTIONS: readonly Section[] = Object.freeze([
 ])
 
 async function ratios({ programs, quick }: Context): Promise<Measurement> {
-  const size = quick ? '--pairs 1 --seconds 1 --warm-up 0' : '--pairs 3 --seconds 2 --warm-up 1'
-  const args = words(`--parts a --ops put,get --in-flight 1,16,256 --keys 10000 ${size}`)
-  const runs = (await programs.run<{ runs: Run[] }>(ETCD, args))[0]!.runs
-  const image = '![Puts and gets per second for Balsa and etcd](etcd.svg)'
-  return { markdown: `${tables.ratiosTable(ratiosOf(runs))}\n\n${image}`, plot: throughputPlot(runs) }
+  const args = quick ? words('--keys 500 --rounds 1 --seconds 0.3') : []
+  return { markdown: workloadTables(await programs.run<Result>('bench/workloads/main.ts', args)) }
 }
 
 function duel(context: Context): Promise<Measurement> {

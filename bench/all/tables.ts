@@ -1,7 +1,6 @@
 // Turns the JSON output of the benchmarks into the tables of docs/performance.md. A missing result is an error.
 import type { Outcome } from '../availability/rounds.ts'
 import { BASELINE, THIS_CHECKOUT } from '../etcd/contestants.ts'
-import type { Ratio } from '../etcd/report.ts'
 import { cellOf, type Scoreboard } from '../etcd/scoreboard.ts'
 import type { KeyMemory } from '../key-memory.ts'
 import type { Row } from '../measure.ts'
@@ -62,18 +61,6 @@ const FAULTS = Object.freeze({
   'kill a follower': 'Kill a follower',
   'kill all, start all': 'Kill and restart all nodes',
 })
-
-export function ratiosTable(ratios: readonly Ratio[]): string {
-  const levels = levelsOf(ratios)
-  const rows = Object.entries({ put: 'Put', get: 'Get' }).map(([op, name]) => [
-    name,
-    ...levels.map((inFlight) => {
-      const { median, min, max } = find(ratios, { load: 'unary', op, inFlight })
-      return `${median.toFixed(2)} (${min.toFixed(2)}–${max.toFixed(2)})`
-    }),
-  ])
-  return markdownTable(['In flight', ...levels.map(String)], rows)
-}
 
 /** @param previous the label of another build in the duel, which is its version */
 export function duelTable(

@@ -32,8 +32,9 @@ export interface GoClient extends AsyncDisposable {
   finish(): Promise<ClientReport>
 }
 
-export function buildGoClient(): void {
-  execFileSync('go', ['build', '-buildvcs=false', '-o', PROGRAM], { cwd: SOURCE, stdio: 'inherit' })
+/** Builds a package of the Go module that the benchmarks share. */
+export function buildGoClient(goPackage = '.', output = PROGRAM): void {
+  execFileSync('go', ['build', '-buildvcs=false', '-o', output, goPackage], { cwd: SOURCE, stdio: 'inherit' })
 }
 
 /** Resolves once every workload is running. The prefix must be unused. */

@@ -6,7 +6,8 @@ import { CHECKS, findCheck } from '../checks/table.mjs'
 export const BENCHMARKS = {
   all: ['bench/all/main.ts', 'measure the figures of docs/performance.md, and rewrite its tables'],
   load: ['bench/main.ts', 'throughput and latency through the client library (the default)'],
-  etcd: ['bench/etcd/main.ts', 'compare Balsa with etcd, or with another build'],
+  workloads: ['bench/workloads/main.ts', 'the main comparison with etcd: gets, lists and watched updates'],
+  etcd: ['bench/etcd/main.ts', 'small calls, startup and idle cost, beside etcd or another build'],
   large: ['bench/large/main.ts', 'restart, rebuild, back up and load a store of many gigabytes'],
   availability: ['bench/availability/main.ts', 'how long writes stop after a fault'],
   failover: ['bench/failover/main.ts', "errors and latency of etcd's clients when a node fails or is slow"],

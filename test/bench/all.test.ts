@@ -9,7 +9,6 @@ import {
   failoverTable,
   largeTable,
   overloadTable,
-  ratiosTable,
   throughputTable,
 } from '../../bench/all/tables.ts'
 import { ROUNDS } from '../../bench/availability/rounds.ts'
@@ -55,15 +54,6 @@ describe('rewriting the performance page', () => {
 })
 
 describe('the tables of the performance page', () => {
-  it('show each ratio with its range', () => {
-    const put = { load: 'unary', op: 'put', inFlight: 16, median: 0.7, min: 0.5, max: 1, count: 3 } as const
-    assert.equal(
-      ratiosTable([put, { ...put, op: 'get', median: 0.9 }]),
-      '| In flight | 16 |\n| --- | --: |\n| Put | 0.70 (0.50–1.00) |\n| Get | 0.90 (0.50–1.00) |',
-    )
-    assert.throws(() => ratiosTable([put]), /no result for .*get/)
-  })
-
   it('show the previous release in the duel, and say why a cell is empty', () => {
     const scores = new Scoreboard(['etcd', 'balsa', '0.2.0'])
     const calls = ['Quiet put', 'Quiet get', 'Puts', 'Gets']

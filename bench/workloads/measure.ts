@@ -1,0 +1,143 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { startBalsa } from '../clusters/balsa.ts'
+import type { Cluster } from '../clusters/cluster.ts'
+import { startEtcd } from '../clusters/etcd.ts'
+import { BASELINE, type Contestant } from '../etcd/contestants.ts'
+import { rotated } from '../etcd/duel.ts'
+import { PeakMemory, usageOf } from '../processes.ts'
+import { formatNumber } from '../statistics.ts'
+import { type Driver, type Settings, startDriver } from './driver.ts'
+import type { Result, Sample } from './table.ts'
+
+/** The history of large values can exceed etcd's default quota. */
+const ETCD_FLAGS = ['--quota-backend-bytes', '8000000000', '--log-level', 'error']
+
+/** A cluster is idle once its nodes together use at most `cpuMs` in an interval. */
+const IDLE = { intervalMs: 250, cpuMs: 40, maxIntervals: 60 }
+
+export interface Plan extends Settings {
+  readonly rounds: number
+  readonly tls: boolean
+}
+
+interface Subject {
+  readonly label: string
+  readonly cluster: Cluster
+  readonly driver: Driver
+  readonly peak: PeakMemory
+  readonly samples: Sample[]
+}
+
+/**
+ * Returns the results of etcd, followed by those of each build.
+ * @throws Error if a call fails, a watch misses an event, or a node exits
+ */
+export async function compare(
+  builds: readonly Contestant[],
+  workloads: readonly string[],
+  plan: Plan,
+): Promise<Result[]> {
+  const { tls } = plan
+  const subjects: Subject[] = []
+  try {
+    for (const { label, ...build } of [{ label: BASELINE }, ...builds]) {
+      log(`starting ${label}`)
+      const cluster = await (label === BASELINE
+        ? startEtcd({ tls, flags: ETCD_FLAGS })
+        : startBalsa({ ...build, tls }))
+      const peak = new PeakMemory(() => cluster.nodes.map(({ pid }) => pid))
+      subjects.push({ label, cluster, peak, driver: startDriver(plan, cluster), samples: [] })
+    }
+    return await whileNodesRun(subjects, measureAll(subjects, workloads, plan))
+  } finally {
+    for (const { cluster, driver, peak } of subjects) {
+      peak[Symbol.dispose]()
+      await driver[Symbol.asyncDispose]()
+      await cluster[Symbol.asyncDispose]()
+    }
+  }
+}
+
+/** Rejects as soon as a node has exited, because etcd's client would wait for it to return. */
+export async function whileNodesRun<T>(
+  subjects: readonly Pick<Subject, 'label' | 'cluster'>[],
+  task: Promise<T>,
+): Promise<T> {
+  const finished = Promise.allSettled([task]).then(() => true)
+  for (;;) {
+    const isFinished = await Promise.race([finished, sleep(500, false)])
+    for (const { label, cluster } of subjects) {
+      const dead = cluster.nodes.find(({ isRunning }) => !isRunning)
+      if (dead) throw new Error(`node ${dead.id} of ${label} exited:\n${dead.log().slice(-2000)}`)
+    }
+    if (isFinished) return task
+  }
+}
+
+async function measureAll(
+  subjects: readonly Subject[],
+  workloads: readonly string[],
+  { keys, rounds }: Plan,
+): Promise<Result[]> {
+  const emptyMb: number[] = []
+  for (const subject of subjects) {
+    await settle(subject)
+    emptyMb.push(memoryMbOf(subject))
+    log(`filling ${subject.label} with ${keys} keys`)
+    await subject.driver.send('fill')
+  }
+  for (const [i, workload] of workloads.entries()) {
+    log(`${i + 1} of ${workloads.length}: ${workload}`)
+    await Promise.all(subjects.map(({ driver }) => driver.send('clean')))
+    await Promise.all(subjects.map(settle))
+    for (let round = 0; round < rounds; round++) {
+      for (const subject of rotated(subjects, i + round)) {
+        const sample = await measureRound(subject, workload).catch((cause: Error) => {
+          throw new Error(`${subject.label}: ${workload}: ${cause.message}`, { cause })
+        })
+        subject.samples.push(sample)
+        log(`  round ${round + 1}, ${subject.label}: ${formatNumber(sample.rate)} calls/s`)
+      }
+    }
+  }
+  return subjects.map((subject, i) => ({
+    label: subject.label,
+    samples: subject.samples,
+    emptyMb: emptyMb[i]!,
+    peakMb: subject.peak.peak().anonymousMb,
+    finalMb: memoryMbOf(subject),
+  }))
+}
+
+async function measureRound(subject: Subject, workload: string): Promise<Sample> {
+  const { driver } = subject
+  await driver.send(`prepare ${workload}`)
+  const cpuBeforeMs = cpuMsOf(subject)
+  const { calls, rate, p99Ms } = await driver.send<{ calls: number; rate: number; p99Ms: number }>('run')
+  await driver.send('finish')
+  await settle(subject)
+  return { workload, rate, p99Ms, cpuUs: ((cpuMsOf(subject) - cpuBeforeMs) * 1000) / calls }
+}
+
+/** Waits for background work, so that it counts as this cluster's and does not slow the next one. */
+async function settle(subject: Subject): Promise<void> {
+  for (let i = 0; i < IDLE.maxIntervals; i++) {
+    const before = cpuMsOf(subject)
+    await sleep(IDLE.intervalMs)
+    if (cpuMsOf(subject) - before <= IDLE.cpuMs) return
+  }
+  log(`warning: ${subject.label} is still busy, which may slow the next round`)
+}
+
+function cpuMsOf({ cluster }: Subject): number {
+  return cluster.nodes.reduce((sum, { pid }) => sum + (usageOf(pid)?.cpuMs ?? 0), 0)
+}
+
+function memoryMbOf({ cluster }: Subject): number {
+  using memory = new PeakMemory(() => cluster.nodes.map(({ pid }) => pid))
+  return memory.peak().anonymousMb
+}
+
+function log(text: string): void {
+  console.error(`[${Math.round(process.uptime())} s] ${text}`)
+}
