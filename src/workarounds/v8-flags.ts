@@ -5,6 +5,8 @@ export function v8Flags(v8Version: string): string[] {
   // If one burst of requests survives a garbage collection, V8 assumes that all later ones will too, and allocates them
   // in the old generation. There they keep their messages alive long after they finish.
   const flags = ['--no-allocation-site-pretenuring']
+  // Little survives a young collection, so waking other threads costs more than they save.
+  flags.push('--no-parallel-scavenge', '--no-concurrent-array-buffer-sweeping')
   // V8 collects the young generation when its buffers take four times this size. With Node 24's default that never
   // happens, and a full collection, which costs a hundred times as much, frees every 20 MB of messages instead.
   // An unknown flag would print an error.
