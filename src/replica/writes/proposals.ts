@@ -20,6 +20,8 @@ const MAX_UNCOMMITTED_BYTES = 4 * MAX_BATCH_BYTES
  */
 export const RESERVE_FACTOR = 1.125
 
+export type ReasonToWait = 'fairness' | 'small batch'
+
 export interface ProposalLimits {
   /** The maximum number of writes that may be queued or awaiting commit. */
   readonly maxWaitingProposals: number
@@ -52,9 +54,10 @@ export class Proposals {
     return this.#queued.length > 0 && this.#appended.bytes < MAX_UNCOMMITTED_BYTES
   }
 
-  /** True if the next batch should wait for the previous one. */
-  get shouldWait(): boolean {
-    return this.#planner.shouldWait
+  /** Undefined unless the next batch should wait for the previous ones. */
+  get reasonToWait(): ReasonToWait | undefined {
+    if (this.#planner.shouldWait) return 'fairness'
+    return this.#queued.length < 2 * this.#appended.count ? 'small batch' : undefined
   }
 
   /** True while `admitDeferred` must be called after entries are applied. */
