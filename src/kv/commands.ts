@@ -95,7 +95,7 @@ export class Commands {
       return outcome
     }
     this.revision = outcome.revision
-    if (session === undefined) return { ...outcome, session: 0 }
+    if (session === undefined) return { session: 0, ...outcome }
     const { revision, succeeded, lease } = outcome
     const current = outcome.current && copyEntry(outcome.current)
     const results = outcome.results?.bytes
