@@ -273,7 +273,6 @@ export class LevelLogStore implements LogStore {
     }
     if (first !== undefined) assertChained(first, previousChecksum)
     for (const key of trimBatch?.keys ?? []) batch.del(key)
-    const bytes = putEntries(batch, entries)
     const configurations = this.#configurationsWith(entries)
     const last = entries[entries.length - 1]
     // Avoid spread syntax here: V8 takes a microsecond for each property that follows a spread.
@@ -290,7 +289,7 @@ export class LevelLogStore implements LogStore {
       heldRecords: writeHeld(batch, held, state.heldRecords),
       boundary,
     }
-    await this.#commit(batch, state, next)
+    const bytes = await this.#commit(batch, state, next, entries)
     this.#configurations = configurations
     if (truncates) {
       this.#trimPoints.truncated(first.index)
@@ -319,15 +318,26 @@ export class LevelLogStore implements LogStore {
     this.#database.compactRange(ENTRY_KEYS.gte, indexKey(upTo)).then(done, done)
   }
 
-  /** Makes the batch durable. A new term or vote must also be durable in the mark before any reply reports it. */
-  async #commit(batch: DatabaseBatch, state: LogState, next: LogState): Promise<void> {
+  /**
+   * Makes the batch durable, and resolves to the size of the entries. A new term or vote must also be durable in the
+   * mark before any reply reports it.
+   */
+  async #commit(
+    batch: DatabaseBatch,
+    state: LogState,
+    next: LogState,
+    entries: readonly LogEntry[] = [],
+  ): Promise<number> {
     batch.put(...stateRecord(next))
+    // The entries come last, because anything after them would make LevelDB copy them to a larger buffer.
+    const bytes = putEntries(batch, entries)
     await batch.write({ sync: true })
     if (!sameHardState(state, next)) {
       this.#mark.write(next)
       await this.#mark.sync()
     }
     this.#state = next
+    return bytes
   }
 
   /** Restarts the log after a snapshot and makes the snapshot's state current, in a single batch. */
