@@ -694,6 +694,7 @@ function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): Nod
     logTailBytes: plan.logTailBytes,
     logKeepBytes: plan.logKeepBytes,
     cacheBytes: plan.cacheBytes,
+    borrowedCacheBytes: 4 * plan.cacheBytes,
     ...plan.history,
     scrubIntervalMs: 1,
     scrubBytesPerSecond: 0,

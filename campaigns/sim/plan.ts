@@ -196,6 +196,8 @@ function tuningOf(seed: number): Omit<KvTuning, 'cacheBytes'> {
     maxTombstones: rng.pick([0, 0, 0, 10]),
     // This makes deleting a few dozen keys behave like deleting a million in production.
     workPerTurn: rng.pick([1, 2, 5, 1500]),
+    spareRowBytes: 2 * 1024 * 1024,
+    poisonsFreedMemory: true,
   })
 }
 

@@ -143,6 +143,14 @@ export class WatchedMachine implements StateMachine {
     return { ...usage, indexBytes: usage.indexBytes * this.#indexScale }
   }
 
+  get spareRowBytes(): number {
+    return this.#machine.spareRowBytes
+  }
+
+  maintainMemory(nowMs: number, spareBytes: number): boolean {
+    return this.#machine.maintainMemory(nowMs, spareBytes)
+  }
+
   get cacheUsage() {
     return this.#machine.cacheUsage
   }

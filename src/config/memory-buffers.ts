@@ -32,9 +32,10 @@ export interface BufferRow {
   readonly part: string
   /**
    * How many of it can be full in each role, in a cluster of three. A `shared` buffer's bytes count against another
-   * row. An `overdraft` is an allowance on top of the total, for clients that send faster than they read.
+   * row, and `borrowed` ones against the index's budget. An `overdraft` is an allowance on top of the total, for clients
+   * that send faster than they read.
    */
-  readonly copies: Readonly<Record<MemoryRole, number>> | 'shared' | 'overdraft'
+  readonly copies: Readonly<Record<MemoryRole, number>> | 'shared' | 'borrowed' | 'overdraft'
   readonly whenFull: string
 }
 
@@ -160,6 +161,24 @@ export const BUFFERS = {
     part: 'cache',
     copies: ALWAYS,
     whenFull: 'Values are read from disk.',
+  },
+  borrowedCache: {
+    holds: 'more values, unless `--cache-bytes` is set',
+    divisor: 8,
+    minimum: 'none',
+    maxBytes: 1024 * MIB,
+    part: 'cache',
+    copies: 'borrowed',
+    whenFull: 'Values are read from disk.',
+  },
+  spareRows: {
+    holds: 'memory kept for the next changes',
+    divisor: 128,
+    minimum: 'none',
+    maxBytes: 24 * MIB,
+    part: 'spare rows',
+    copies: ALWAYS,
+    whenFull: 'The rest is freed.',
   },
   databaseBuffer: {
     holds: 'each of four LevelDB buffers',

@@ -57,3 +57,11 @@ export function indexBudgetsFor(memoryBytes: number) {
     historyBytes,
   }
 }
+
+/**
+ * The part of the index's budget that the value cache may borrow, in bytes. It leaves the index room to double, because
+ * the cache gives memory back gradually.
+ */
+export function lendableBytes(memoryBytes: number, indexBytes: number): number {
+  return Math.max(0, indexBudgetsFor(memoryBytes).totalBytes / 2 - 2 * indexBytes - 24 * MIB)
+}

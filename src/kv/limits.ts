@@ -86,6 +86,10 @@ export const KV_LIMITS: KvLimits = Object.freeze({
 export interface KvTuning {
   /** The size of the cache for recently used values, in bytes. */
   readonly cacheBytes: number
+  /** The memory of written rows that is kept for the next ones, in bytes. */
+  readonly spareRowBytes: number
+  /** Overwrites memory when it is released for reuse, so that tests notice a view that outlives it. */
+  readonly poisonsFreedMemory: boolean
   /** A row is full once it has this many bytes. */
   readonly rowBytes: number
   /** A row is also full once it has this many changes. At most 16. */
@@ -98,6 +102,8 @@ export interface KvTuning {
 
 export const KV_TUNING: KvTuning = Object.freeze({
   cacheBytes: 32 * MIB,
+  spareRowBytes: 2 * MIB,
+  poisonsFreedMemory: false,
   rowBytes: 8 * 1024,
   rowChanges: 8,
   maxTombstones: 10_000,

@@ -22,6 +22,7 @@ import { migrateDirectory } from '../storage/migration/migrate.ts'
 import { SUMMARY_SETTINGS, type SummarySettings } from '../storage/state/row-summaries.ts'
 import type { StateStore } from '../storage/state/state-store.ts'
 import { Members } from './membership/members.ts'
+import { bufferBytes } from '../config/memory-buffers.ts'
 
 /** The verified contents of a data directory, from which a replica is built. */
 export interface LoadedReplica {
@@ -82,7 +83,8 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     ...(options.pickIncarnation && { pickIncarnation: options.pickIncarnation }),
   })
   try {
-    const tuning = { ...KV_TUNING, ...options.tuning, cacheBytes: config.cacheBytes }
+    const spareRowBytes = bufferBytes('spareRows', config)
+    const tuning = { ...KV_TUNING, spareRowBytes, ...options.tuning, cacheBytes: config.cacheBytes }
     const restore = (store: StateStore, rows?: StoredRows): Promise<StateMachine> =>
       KvStateMachine.restore(store, options.limits ?? KV_LIMITS, tuning, rows)
     const { machine, loadedFrom } = await loadState(directory, (store, rows) =>

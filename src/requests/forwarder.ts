@@ -8,13 +8,14 @@ import type { CallListener } from '../rpc/channel.ts'
 import type { MessageListener, MessageStream, StreamStatus } from '../rpc/message-stream.ts'
 import { status } from '../rpc/status.ts'
 import { FORWARD_FEATURE } from '../transport/hello.ts'
-import { encodeCommand } from '../wire/log/command.ts'
+import { commandSize, encodeSizedCommand } from '../wire/log/command.ts'
 import { type ErrorDetail, errorIn, invalid } from '../wire/errors/error-detail.ts'
 import {
   type ClientRequest,
   decodeServerFrame,
   encodeClientFrame,
   type ServerFrame,
+  clientFrameParts,
 } from '../wire/exchange/frames.ts'
 import { WireError } from '../wire/encoding/protobuf.ts'
 import { forwardMethod, taggedPath } from '../wire/services.ts'
@@ -25,6 +26,8 @@ import { guarded } from '../common/error-handler.ts'
 import type { Attempt, OutcomeTracker } from './outcome-tracker.ts'
 import { sizeOfRequest } from './request-queue.ts'
 import { bufferBytes, type BufferSettings } from '../config/memory-buffers.ts'
+import { SHARED_BYTES } from '../wire/encoding/vector-writer.ts'
+import { sendParts } from '../rpc/message-framing.ts'
 
 /** The trailer that carries the leader's applied index at the time it responded to a forwarded unary write. */
 export const APPLIED_TRAILER = 'balsa-applied'
@@ -94,9 +97,10 @@ export class Forwarder {
       if (isClientWrite && this.#outcomes.fullMs >= MAX_BURST_MS)
         return this.#outcomes.end(attempt)?.fail(tooBusy())
       const isShared = isClientWrite && this.#deps.replica.peerHas(leader, FORWARD_FEATURE)
-      const command = isShared ? encodeCommand(request.body as Command) : undefined
-      if (isClientWrite) this.#outcomes.count(attempt, command?.length ?? sizeOfRequest(request))
-      if (command === undefined || command.length > FRAME_BYTES) return this.#call(attempt, leader)
+      const bytes = isShared ? commandSize(request.body as Command) : 0
+      if (isClientWrite) this.#outcomes.count(attempt, isShared ? bytes : sizeOfRequest(request))
+      if (!isShared || bytes > FRAME_BYTES) return this.#call(attempt, leader)
+      const command = encodeSizedCommand(request.body as Command, bytes)
       let stream = this.#streams.get(leader)
       if (stream?.isOpen !== true || stream.isTagged !== attempt.isTagged) {
         if (stream?.isOpen === true) stream.end()
@@ -235,7 +239,8 @@ class WriteStream implements MessageListener {
 
   readonly #flush = (): void => {
     if (this.#unsent.length === 0) return
-    this.#stream.send(encodeClientFrame(this.#unsent))
+    if (this.#unsentBytes < SHARED_BYTES) this.#stream.send(encodeClientFrame(this.#unsent))
+    else sendParts(this.#stream, clientFrameParts(this.#unsent))
     this.#unsent = []
     this.#unsentBytes = 0
   }

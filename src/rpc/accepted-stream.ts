@@ -152,6 +152,10 @@ export class AcceptedStream extends CountedCall implements IncomingStream, Strea
     this.context.writer.write(this.#stream, message)
   }
 
+  sendParts(parts: readonly Uint8Array[]): void {
+    this.send(parts)
+  }
+
   flush(): void {
     this.#stream.flush()
   }

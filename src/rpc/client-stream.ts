@@ -6,7 +6,12 @@ import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
 import type { Field } from './http2/hpack.ts'
 import type { Http2Stream, StreamListener } from './http2/stream.ts'
-import { MessageReader, MessageWriter, type MessageReceiver } from './message-framing.ts'
+import {
+  MessageReader,
+  MessageWriter,
+  type MessageReceiver,
+  type OutgoingMessage,
+} from './message-framing.ts'
 import { status, statusName } from './status.ts'
 import { DIAGNOSIS_TRAILER, receivedDiagnosis } from '../wire/errors/error-detail.ts'
 
@@ -83,8 +88,12 @@ export class ClientStream implements MessageStream, StreamListener, MessageRecei
     return this.#stream.unsentBytes
   }
 
-  send(message: Uint8Array): void {
+  send(message: OutgoingMessage): void {
     if (!this.#isClosed) this.#writer.write(this.#stream, message)
+  }
+
+  sendParts(parts: readonly Uint8Array[]): void {
+    this.send(parts)
   }
 
   flush(): void {

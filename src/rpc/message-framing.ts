@@ -1,14 +1,17 @@
 import { NO_BYTES } from '../wire/encoding/protobuf.ts'
 import type { Http2Stream } from './http2/stream.ts'
+import { SHARED_BYTES } from '../wire/encoding/vector-writer.ts'
+import type { MessageStream } from './message-stream.ts'
 
 /** Every message starts with a compression flag and a four-byte length (gRPC over HTTP/2, "Requests"). */
 export const PREFIX_BYTES = 5
 
 /**
- * Initial buffer size for a message, in bytes. It grows as data arrives, because announcing a huge length costs the
- * sender nothing.
+ * Announcing a huge length costs the sender nothing, so a message's buffer starts with at most this many bytes, and
+ * grows to at most `GROWTH_FACTOR` times what has arrived.
  */
 const INITIAL_BUFFER_BYTES = 16 * 1024
+const GROWTH_FACTOR = 8
 
 /** An outgoing message: a single buffer, or several parts, which avoids concatenating them. */
 export type OutgoingMessage = Uint8Array | readonly Uint8Array[]
@@ -97,7 +100,8 @@ export class MessageReader {
         while (this.#prefixBytes < PREFIX_BYTES && at < to) this.#prefix[this.#prefixBytes++] = bytes[at++]!
         if (this.#prefixBytes < PREFIX_BYTES || !this.#startMessage()) return
       }
-      const message = this.#growIfFull()
+      const arrived = Math.min(this.#length, this.#bytes + to - at)
+      const message = arrived > this.#message!.length ? this.#grow(arrived) : this.#message!
       const copied = bytes.copy(message, this.#bytes, at, to)
       this.#bytes += copied
       at += copied
@@ -115,19 +119,20 @@ export class MessageReader {
       this.#receiver.tooLarge(length)
       return false
     }
-    // Each message gets its own memory, so that retaining it does not retain the whole received chunk.
-    this.#message = Buffer.allocUnsafe(Math.min(length, INITIAL_BUFFER_BYTES))
+    this.#message = NO_BYTES
     this.#length = length
     this.#bytes = 0
     return true
   }
 
-  /** Returns the message buffer, growing it if it is full. */
-  #growIfFull(): Buffer {
-    const message = this.#message!
-    if (this.#bytes < message.length || message.length === this.#length) return message
-    const larger = Buffer.allocUnsafe(Math.min(4 * message.length, this.#length))
-    message.copy(larger)
+  /** Counting down from the final size keeps the earlier buffers to a seventh of it. */
+  #grow(arrivedBytes: number): Buffer {
+    const maxBytes = Math.max(INITIAL_BUFFER_BYTES, GROWTH_FACTOR * arrivedBytes)
+    let size = this.#length
+    while (size > maxBytes) size = Math.ceil(size / GROWTH_FACTOR)
+    // A large message avoids Node's pool, so that a view of it keeps no other memory alive.
+    const larger = size < SHARED_BYTES ? Buffer.allocUnsafe(size) : Buffer.allocUnsafeSlow(size)
+    if (this.#bytes > 0) this.#message!.copy(larger, 0, 0, this.#bytes)
     this.#message = larger
     return larger
   }
@@ -136,4 +141,14 @@ export class MessageReader {
 /** The size of a message, in bytes. */
 export function sizeOf(message: OutgoingMessage): number {
   return isMultipart(message) ? message.reduce((sum, { length }) => sum + length, 0) : message.length
+}
+
+/** Sends a message on any stream, and concatenates its parts only if the stream requires that. */
+export function sendParts(
+  stream: Pick<MessageStream, 'send' | 'sendParts'>,
+  parts: readonly Uint8Array[],
+): void {
+  if (parts.length === 1) stream.send(parts[0]!)
+  else if (stream.sendParts === undefined) stream.send(Buffer.concat(parts))
+  else stream.sendParts(parts)
 }

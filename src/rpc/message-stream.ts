@@ -17,6 +17,8 @@ export interface MessageStream {
   readonly remoteIp?: string | undefined
   /** @param message must not be modified afterward */
   send(message: Uint8Array): void
+  /** @internal Like `send`, without concatenating the parts of the message. */
+  sendParts?(parts: readonly Uint8Array[]): void
   /** Writes sent messages to the network now, instead of after the current task. */
   flush?(): void
   /** Ends this side's half of the stream, after all queued messages. */

@@ -55,6 +55,7 @@ export function memoryLedgerOf(holders: MemoryHolders): MemoryPart[] {
     'unwritten changes': machine.unwrittenMemoryBytes,
     'unread responses': backlog.bytes,
     cache: machine.cacheUsage.bytes,
+    'spare rows': machine.spareRowBytes,
     'held requests': heldBytes,
     'forwarded writes': forwardedBytes,
     'fast writes': heldWrites.held().reduce((sum, { length }) => sum + length, 0),

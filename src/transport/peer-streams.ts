@@ -2,7 +2,13 @@ import type { Message } from '../raft/messages.ts'
 import type { NodeId } from '../raft/types.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
 import { type Start, encodeHello, type Hello } from '../wire/peers/hello.ts'
-import { encodePeerFrame, decodePeerFrame, type PeerFrame, sizeHint } from '../wire/peers/message.ts'
+import {
+  encodePeerFrame,
+  decodePeerFrame,
+  type PeerFrame,
+  sizeHint,
+  encodeVectoredFrame,
+} from '../wire/peers/message.ts'
 import { throttle } from './throttle.ts'
 import type { Peer, Refusal, TransportHandler } from './transport.ts'
 import type { Clock, Timer } from '../common/clock.ts'
@@ -20,6 +26,7 @@ import {
   type LocalIdentity,
   READ_INDEX_FEATURE,
 } from './hello.ts'
+import { type OutgoingMessage, sendParts, sizeOf } from '../rpc/message-framing.ts'
 
 /** Messages are batched into one frame up to about this many bytes. */
 const TARGET_FRAME_BYTES = 4 * 1024 * 1024
@@ -216,13 +223,11 @@ export class PeerStreams {
   }
 
   #write(to: NodeId, stream: PeerStream, messages: readonly Message[]): void {
-    const frame = encodePeerFrame(messages, this.options.handler.logBatch())
-    if (frame.length > MAX_MESSAGE_BYTES) {
-      this.options.logger.warn(
-        { peer: to, bytes: frame.length },
-        'dropped a message that is too large for a frame',
-      )
-    } else if (stream.unsent + frame.length > this.options.maxUnsentBytes) {
+    const frame = encodeVectoredFrame(messages, this.options.handler.logBatch())
+    const bytes = frame instanceof Uint8Array ? frame.length : sizeOf(frame)
+    if (bytes > MAX_MESSAGE_BYTES) {
+      this.options.logger.warn({ peer: to, bytes }, 'dropped a message that is too large for a frame')
+    } else if (stream.unsent + bytes > this.options.maxUnsentBytes) {
       stream.fail(`${to} is not keeping up: ${stream.unsent} bytes were queued for it`)
     } else {
       stream.write(frame)
@@ -346,8 +351,9 @@ export class PeerStream implements IncomingListener {
   }
 
   /** Sends a frame immediately, before the node moves on to disk and state machine work. The stream must be open. */
-  write(frame: Uint8Array): void {
-    this.#stream.send(frame)
+  write(frame: OutgoingMessage): void {
+    if (frame instanceof Uint8Array) this.#stream.send(frame)
+    else sendParts(this.#stream, frame)
     this.#stream.flush?.()
   }
 

@@ -1,7 +1,8 @@
-import { Writer } from '../wire/encoding/protobuf.ts'
 import { type WatchEvent, watchResponse, writeWatchEvent } from '../wire/keys/watch.ts'
 import type { ErrorDetail } from '../wire/errors/error-detail.ts'
 import type { TimeSpan } from '../wire/keys/times.ts'
+import { copiedSize, SHARED_BYTES, VectorWriter } from '../wire/encoding/vector-writer.ts'
+import type { KeyEntry } from '../wire/types.ts'
 
 /** The format of the messages sent to a watcher. Watchers with the same events and format share one message. */
 export interface EventFormat<Message> {
@@ -12,24 +13,25 @@ export interface EventFormat<Message> {
    * clients, those are part of the compacted history. Balsa clients can still read them. Default: false.
    */
   readonly omitsCompactedPrevious?: boolean
-  createBuilder(): MessageBuilder<Message>
+  /** @param copiedBytes about the size of the events in the buffer of a `VectorWriter` */
+  createBuilder(copiedBytes?: number): MessageBuilder<Message>
   /** Returns the final message of a failed watch. */
   errorMessage(error: ErrorDetail): Message
 }
 
 /** A message under construction. */
 export interface MessageBuilder<Message> {
-  /** Adds an event, which is only valid during this call. Returns the message size so far, in bytes. */
+  /** Adds an event, whose bytes never change. Returns the message size so far, in bytes. */
   add(event: WatchEvent): number
   /** @param revision the revision up to which everything has been sent, including this message */
   finish(revision: number): Message
 }
 
-/** Encoded WatchResponse messages. */
-export const WATCH_RESPONSE_FORMAT: EventFormat<Uint8Array> = Object.freeze({
+/** The parts of encoded WatchResponse messages. */
+export const WATCH_RESPONSE_FORMAT: EventFormat<readonly Uint8Array[]> = Object.freeze({
   name: 'balsa',
-  createBuilder() {
-    const writer = new Writer(0)
+  createBuilder(copiedBytes = 0) {
+    const writer = new VectorWriter(copiedBytes)
     return {
       add(event: WatchEvent) {
         writeWatchEvent(writer, event)
@@ -37,22 +39,22 @@ export const WATCH_RESPONSE_FORMAT: EventFormat<Uint8Array> = Object.freeze({
       },
       finish(revision: number) {
         writer.optionalUint(1, revision)
-        return writer.finish()
+        return writer.parts()
       },
     }
   },
-  errorMessage: (error: ErrorDetail) => watchResponse.encode({ revision: 0, events: [], error }),
+  errorMessage: (error: ErrorDetail) => [watchResponse.encode({ revision: 0, events: [], error })],
 })
 
 /** The same, with the times of the events. */
 export function formatWithTimes(
   spansOf: (revisions: number[]) => readonly TimeSpan[],
-): EventFormat<Uint8Array> {
+): EventFormat<readonly Uint8Array[]> {
   return {
     ...WATCH_RESPONSE_FORMAT,
     name: 'balsa with times',
-    createBuilder() {
-      const builder = WATCH_RESPONSE_FORMAT.createBuilder()
+    createBuilder(copiedBytes) {
+      const builder = WATCH_RESPONSE_FORMAT.createBuilder(copiedBytes)
       const revisions = new Set<number>()
       return {
         add(event) {
@@ -64,7 +66,7 @@ export function formatWithTimes(
         finish(revision) {
           const times = { revision: 0, events: [], error: undefined, spans: spansOf([...revisions]) }
           // Concatenated messages decode as one.
-          return Buffer.concat([builder.finish(revision), watchResponse.encode(times)])
+          return [...builder.finish(revision), watchResponse.encode(times)]
         },
       }
     },
@@ -78,35 +80,50 @@ const MAX_SPAN_BYTES = 38
  */
 const TARGET_MESSAGE_BYTES = 768 * 1024
 
-/** Batches events into messages, for watchers with the same range and format. */
-export class EventBatch<Message> {
-  readonly #format: EventFormat<Message>
-  #builder: MessageBuilder<Message>
-  #messages: Message[] = []
+/** Enough for an encoded entry without its key and value, unless its numbers are huge or it has a lease. */
+const ENTRY_ROOM_BYTES = 36
+const LEASE_ROOM_BYTES = 32
 
-  constructor(format: EventFormat<Message>) {
-    this.#format = format
-    this.#builder = format.createBuilder()
+/**
+ * Batches events into messages, and yields after each event.
+ *
+ * @param events in revision order
+ * @param upTo the revision up to which they are complete
+ */
+export function* messagesOf<Message>(
+  format: EventFormat<Message>,
+  events: readonly WatchEvent[],
+  upTo: number,
+): Generator<void, Message[], void> {
+  const messages: Message[] = []
+  let builder = format.createBuilder(copiedBytesFrom(events, 0))
+  for (let i = 0; i < events.length; i++) {
+    const event = events[i]!
+    if (builder.add(event) >= TARGET_MESSAGE_BYTES && i + 1 < events.length) {
+      // More changes from this revision may follow.
+      messages.push(builder.finish(event.entry.modRevision - 1))
+      builder = format.createBuilder(copiedBytesFrom(events, i + 1))
+    }
+    yield
   }
+  messages.push(builder.finish(upTo))
+  return messages
+}
 
-  /** Adds an event. Events must be added in revision order. */
-  add(event: WatchEvent): void {
-    // More changes from this revision may follow.
-    if (this.#builder.add(event) >= TARGET_MESSAGE_BYTES) this.#flush(event.entry.modRevision - 1)
+/** The buffer that the message which starts at this event needs. */
+function copiedBytesFrom(events: readonly WatchEvent[], first: number): number {
+  let [copiedBytes, minBytes] = [0, 0]
+  const count = ({ key, value, lease }: KeyEntry): void => {
+    copiedBytes += ENTRY_ROOM_BYTES + copiedSize(key.length) + copiedSize(value.length)
+    if (lease !== 0n) copiedBytes += LEASE_ROOM_BYTES
+    minBytes += key.length + value.length
   }
-
-  /** Returns the messages with all events since the last call. They are complete up to `revision`. */
-  take(revision: number): readonly Message[] {
-    this.#flush(revision)
-    const messages = this.#messages
-    this.#messages = []
-    return messages
+  for (let i = first; i < events.length && minBytes < TARGET_MESSAGE_BYTES; i++) {
+    const { entry, previous } = events[i]!
+    count(entry)
+    if (previous !== undefined) count(previous)
   }
-
-  #flush(revision: number): void {
-    this.#messages.push(this.#builder.finish(revision))
-    this.#builder = this.#format.createBuilder()
-  }
+  return Math.min(copiedBytes, TARGET_MESSAGE_BYTES + 4 * SHARED_BYTES)
 }
 
 /**

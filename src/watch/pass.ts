@@ -1,9 +1,9 @@
-import { entryOf, leaseOf } from '../kv/rows/change.ts'
+import { leaseOf, lastingEntryOf } from '../kv/rows/change.ts'
 import type { ChangeRead, StateMachine, ChangeCallback } from '../kv/types.ts'
 import type { KeyRange } from '../wire/keys/range.ts'
 import type { KeyEntry } from '../wire/types.ts'
 import type { WatchEvent, WatchRequest } from '../wire/keys/watch.ts'
-import { EventBatch, type EventFormat } from './events.ts'
+import { type EventFormat, messagesOf } from './events.ts'
 import { IntervalTree, keyOf } from './interval-tree.ts'
 import type { Steps } from './task.ts'
 
@@ -195,7 +195,7 @@ export class Pass<Watcher extends PassMember> {
       const delivery = { from, upTo, bytes, isPartial: from.offset > 0 || this.position.offset > 0 }
       for (const [watcher, joinedAt] of group.watchers) {
         if (joinedAt < step && messages === undefined && recipients.admits(watcher, delivery)) {
-          messages = yield* encode(selection, group, upTo, limits.first)
+          messages = yield* messagesOf(group.format, eventsOf(selection, group, limits.first), upTo)
           if (selection.groups > 1) (selection.messages ??= new Map()).set(kind, messages)
         }
         if (joinedAt < step) recipients.deliver(watcher, messages, delivery)
@@ -206,19 +206,18 @@ export class Pass<Watcher extends PassMember> {
     this.sentUpTo = upTo
   }
 
-  /** Returns copies of the next changes that match any group, with their keys. */
+  /** Returns the next changes that match any group, with their keys. */
   #read(machine: StateMachine, { maxBytes, before }: StepLimits): [string, WatchEvent][] {
     const events: [string, WatchEvent][] = []
     const take: ChangeCallback = (change, position) => {
       this.changesRead++
-      const entry = entryOf(change)
-      const key = keyOf(entry.key)
+      const key = keyOf(change.key)
       const wantsPrevious = this.#withPrevious.has(key)
       if (!wantsPrevious && !this.#withoutPrevious.has(key)) return 0
-      const [copy, lease] = [copyOf(entry), leaseOf(change)]
+      const [entry, lease] = [lastingEntryOf(change), leaseOf(change)]
       const old = wantsPrevious ? machine.replacedAt(position) : undefined
-      const previous = old?.value === undefined ? undefined : copyOf(entryOf(old))
-      events.push([key, { entry: copy, previous, lease }])
+      const previous = old === undefined || old.version === 0 ? undefined : lastingEntryOf(old)
+      events.push([key, { entry, previous, lease }])
       return key.length + sizeOf(previous)
     }
     const cursor = this.seek(machine)
@@ -228,22 +227,23 @@ export class Pass<Watcher extends PassMember> {
   }
 }
 
-function* encode(
+/** The events of a selection, in order, with the previous values that the group gets. */
+function eventsOf(
   selection: Selection,
   { format, previous }: Group<unknown>,
-  upTo: number,
   first: number | undefined,
-): Generator<true | void, readonly unknown[], void> {
+): WatchEvent[] {
   const events: WatchEvent[] = []
-  for (let at = selection; at.event !== undefined; at = at.before!) events.push(at.event)
-  const batch = new EventBatch(format)
-  for (const event of events.reverse()) {
+  for (let at = selection; at.event !== undefined; at = at.before!) {
+    const { event } = at
+    const { entry, lease } = event
     const includesPrevious =
-      previous && !(format.omitsCompactedPrevious === true && event.entry.modRevision === first)
-    batch.add(includesPrevious || event.previous === undefined ? event : { ...event, previous: undefined })
-    yield
+      previous && !(format.omitsCompactedPrevious === true && entry.modRevision === first)
+    events.push(
+      includesPrevious || event.previous === undefined ? event : { entry, previous: undefined, lease },
+    )
   }
-  return batch.take(upTo)
+  return events.reverse()
 }
 
 function selectionOf(event: WatchEvent | undefined, before: Selection | undefined): Selection {
@@ -254,10 +254,6 @@ function selectionOf(event: WatchEvent | undefined, before: Selection | undefine
 
 function sizeOf(entry: KeyEntry | undefined): number {
   return entry === undefined ? 0 : ENTRY_BYTES + entry.key.length + entry.value.length
-}
-
-function copyOf(entry: KeyEntry): KeyEntry {
-  return { ...entry, key: Buffer.from(entry.key), value: Buffer.from(entry.value) }
 }
 
 /** Identifies a watcher's group. */

@@ -67,7 +67,7 @@ export interface WatchGuard {
 }
 
 /** The output stream to a watcher. */
-export interface WatchSink<Message = Uint8Array> {
+export interface WatchSink<Message = readonly Uint8Array[]> {
   /** Default: the watch is anonymous. */
   readonly guard?: WatchGuard
   /** The connection whose quota the watch counts against. */

@@ -195,7 +195,11 @@ export function restore(
   limits: Partial<KvLimits> = {},
   tuning: Partial<KvTuning> = {},
 ): Promise<KvStateMachine> {
-  return KvStateMachine.restore(store, { ...KV_LIMITS, ...limits }, { ...KV_TUNING, ...tuning })
+  return KvStateMachine.restore(
+    store,
+    { ...KV_LIMITS, ...limits },
+    { ...KV_TUNING, poisonsFreedMemory: true, ...tuning },
+  )
 }
 
 /** Rolls back an unfinished checkpoint, as a real store does when it is opened. */

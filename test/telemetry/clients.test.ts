@@ -13,7 +13,8 @@ import {
   encodeCommand,
   readAddress,
   withAddress,
-  withoutUnknownFields,
+  commandSize,
+  loggedCommand,
 } from '../../src/wire/log/command.ts'
 import { WHOLE_RANGE } from '../../src/wire/keys/range.ts'
 import { EncodedEntries, type ReadRequest } from '../../src/wire/keys/reads.ts'
@@ -268,6 +269,7 @@ describe("a client's address in a log entry", () => {
     const addressed = withAddress(plain, '10.0.0.1:4000')
     assert.equal(readAddress(addressed), '10.0.0.1:4000')
     assert.deepEqual(decodeCommand(addressed), decodeCommand(plain))
-    assert.equal(readAddress(withoutUnknownFields(addressed, decodeCommand(addressed))), undefined)
+    const decoded = decodeCommand(addressed)
+    assert.equal(readAddress(loggedCommand(decoded, commandSize(decoded), addressed, {})), undefined)
   })
 })

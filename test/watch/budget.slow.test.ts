@@ -2,12 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { loadEtcdProtos, methodsOf, type WatchCreateRequest } from '../../src/api/etcd/messages.ts'
 import type { EtcdNode } from '../../src/api/etcd/node.ts'
-import {
-  etcdEventFormat,
-  type WatchCancellation,
-  Watcher,
-  type WatcherDeps,
-} from '../../src/api/etcd/watch.ts'
+import { type WatchCancellation, Watcher, type WatcherDeps } from '../../src/api/etcd/watch.ts'
 import { concatParts, type OutgoingMessage, sizeOf } from '../../src/rpc/message-framing.ts'
 import { Scheduler } from '../../src/common/scheduler.ts'
 import { KIB, MIB } from '../../src/common/units.ts'
@@ -16,6 +11,7 @@ import { Watches } from '../../src/watch/watches.ts'
 import { bytes, Replica } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { guardsOf } from '../requests/support/router.ts'
+import { etcdEventFormat } from '../../src/api/etcd/watch-events.ts'
 
 const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
 const KEYS = 'abcdefghijkl'

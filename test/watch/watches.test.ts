@@ -13,14 +13,14 @@ import { Scheduler } from '../../src/common/scheduler.ts'
 class Client {
   guard?: WatchGuard
   readonly received: string[] = []
-  last: Uint8Array | undefined
+  last: readonly Uint8Array[] | undefined
   congested = false
   isEnded = false
 
-  send(message: Uint8Array): void {
+  send(message: readonly Uint8Array[]): void {
     assert.ok(!this.isEnded)
     this.last = message
-    const { revision, events, error } = watchResponse.decode(message)
+    const { revision, events, error } = watchResponse.decode(Buffer.concat(message))
     for (const { entry, previous } of events) {
       const text = (value: Uint8Array | undefined): string =>
         Buffer.from(value ?? [])

@@ -11,6 +11,7 @@ import type { CallGuard, CallGuards } from '../../requests/call-guard.ts'
 import type { Admission } from '../../requests/admission.ts'
 import { internalStatus } from '../../rpc/grpc-errors.ts'
 import { type RequestLimits, rangeProblem } from '../../kv/commands/request-limits.ts'
+import { sendParts, sizeOf } from '../../rpc/message-framing.ts'
 
 export interface WatchHandlerDeps {
   readonly watches: Watches
@@ -79,7 +80,7 @@ class WatchStream implements IncomingListener, WatchSink, WatchOutput {
       this.#watch = watches.open(request, this)
       this.guard.onDecision = () => this.#watch?.recheck()
     } else {
-      this.#client.send(WATCH_RESPONSE_FORMAT.errorMessage(error))
+      sendParts(this.#client, WATCH_RESPONSE_FORMAT.errorMessage(error))
       this.#client.end()
     }
   }
@@ -137,9 +138,9 @@ class WatchStream implements IncomingListener, WatchSink, WatchOutput {
     this.#client.abort()
   }
 
-  send(message: Uint8Array): void {
-    this.sentBytes += message.length
-    this.#client.send(message)
+  send(message: readonly Uint8Array[]): void {
+    this.sentBytes += sizeOf(message)
+    sendParts(this.#client, message)
   }
 
   end(): void {

@@ -19,9 +19,11 @@ import { simpleGetHandler, simplePutHandler } from './kv/transcoding.ts'
 import { streamRange } from './kv/range.ts'
 import { EtcdStore } from './store.ts'
 import { unaryHandler, type MethodHandler, serverStreamHandler, statusOf, type EtcdStream } from './calls.ts'
-import { etcdEventFormat, WatchStream } from './watch.ts'
+import { WatchStream } from './watch.ts'
 import type { CallClass } from '../../requests/admission.ts'
 import type { TokenSigner } from '../../requests/tokens/signer.ts'
+import { etcdEventFormat } from './watch-events.ts'
+import { withFastDecoder } from './kv/requests.ts'
 
 export interface EtcdServicesDeps extends Omit<EtcdNodeDeps, 'store' | 'callers'> {
   readonly router: Router
@@ -124,7 +126,7 @@ function unaryRoutes(
     for (const [name, handler] of Object.entries(handlers)) {
       const method = methodsOf(protos, service)[name]!
       const [callClass] = CLASSES.find(([, names]) => names.includes(name))!
-      const handle = unaryHandler(method, handler)
+      const handle = unaryHandler(withFastDecoder(method), handler)
       const shortcut = name === 'Range' ? simpleGetHandler : name === 'Put' ? simplePutHandler : undefined
       routes.set(method.path, { class: callClass, handle: shortcut?.(node, handle) ?? handle })
     }

@@ -9,20 +9,18 @@ import { Priority, type Scheduler } from '../../common/scheduler.ts'
 import type { CallGuard, CallGuards } from '../../requests/call-guard.ts'
 import { NO_LEADER_TIMEOUTS } from '../../requests/resender.ts'
 import { errorOf, errors, type EtcdError } from './errors.ts'
-import { type WatchCreateRequest, type WatchRequest, type Method, writeKeyValue } from './messages.ts'
+import type { WatchCreateRequest, WatchRequest, Method } from './messages.ts'
 import type { EtcdNode } from './node.ts'
 import { keyRangeOf, uint } from './kv/ranges.ts'
 import { hasCredentials } from './store.ts'
 import { encodeResponse, statusOf, type EtcdStream, decodeRequest } from './calls.ts'
 import type { EventFormat } from '../../watch/events.ts'
 import type { OpenWatch, WatchSink } from '../../watch/watches.ts'
-import { Writer, bytesFieldSize } from '../../wire/encoding/protobuf.ts'
+import { Writer } from '../../wire/encoding/protobuf.ts'
 import type { KeyRange } from '../../wire/keys/range.ts'
-import { keyEntrySize } from '../../wire/keys/reads.ts'
-import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
-import type { WatchEvent } from '../../wire/keys/watch.ts'
 import type { Admission } from '../../requests/admission.ts'
 import type { CallerIdentity } from '../../kv/access/identity.ts'
+import { type EtcdEventBatch, type EventRun, splitEvents } from './watch-events.ts'
 
 /** The watch ID that means no watch, or every watch on the stream. */
 const NO_ID = '-1'
@@ -333,21 +331,11 @@ function formatGoError({ code, message }: EtcdError): string {
 /** Responses larger than this many bytes are fragmented for clients that request it. */
 const FRAGMENT_BYTES = 1_500_000
 
-/** Events of at least this many bytes are shared between watches instead of being copied. */
-const SHARED_BYTES = 4096
-
-/** A response with an event of this size is assembled for each watch, which costs less than a second copy. */
-const LARGE_EVENT_BYTES = 64 * 1024
-
 /**
  * A watch is canceled if one revision's changes exceed this size, or less on a small node. Fragments cannot be sent any
  * earlier: etcd's client drops them if another response on the stream comes between them.
  */
 const MAX_BUFFERED_BYTES = 128 * 1024 * 1024
-
-/** Values of the `FilterType` enum. */
-const NO_PUTS = 0
-const NO_DELETIONS = 1
 
 /** What the watches of a stream share. */
 export interface WatcherDeps {
@@ -380,7 +368,7 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
   readonly #wantsFragments: boolean
   #watch: OpenWatch | undefined
   /** Buffered events of an incomplete revision. etcd clients get all changes of a revision in one response. */
-  #buffered: Uint8Array[] = []
+  #buffered: EventRun[] = []
   #bufferedBytes = 0
   #sentUpTo: number
   #hasEnded = false
@@ -476,7 +464,8 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
     this.#deps.evict()
   }
 
-  send({ revision, events, error, response, unfinished }: EtcdEventBatch): void {
+  send(batch: EtcdEventBatch): void {
+    const { revision, events, error, header, body } = batch
     if (this.#hasEnded) return
     if (error !== undefined) {
       const { code, message: reason, oldestRevision = 1 } = error
@@ -489,28 +478,18 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
       return
     }
     const filters = this.#filters
-    if (
-      response !== undefined &&
-      filters === undefined &&
-      response.length <= FRAGMENT_BYTES &&
-      this.#buffered.length === 0
-    ) {
+    const last = events.at(-1)
+    const isWhole = last !== undefined && last.revision <= revision && last.end <= FRAGMENT_BYTES
+    if (isWhole && filters === undefined && this.#buffered.length === 0) {
       // The common case: the response was encoded once for all watches, and only needs the ID.
       this.#sentUpTo = revision
       this.#isIdle = false
-      this.#deps.stream.send([this.#idField, response])
+      this.#deps.stream.send([header, this.#idField, ...body])
       return
     }
-    const wanted = events.filter(
-      ({ isDeletion }) => filters?.includes(isDeletion ? NO_DELETIONS : NO_PUTS) !== true,
-    )
-    const incomplete =
-      wanted.length === events.length
-        ? unfinished
-        : partsOf(wanted.filter((event) => event.revision > revision))
+    const { complete, incomplete } = splitEvents(batch, filters)
     // Buffered events belong to the revision after the last one sent.
     if (revision > this.#sentUpTo) {
-      const complete = wanted.filter((event) => event.revision <= revision).map(({ bytes }) => bytes)
       const all = [...this.#buffered, ...complete]
       this.#buffered = []
       this.#bufferedBytes = 0
@@ -519,7 +498,7 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
     }
     if (incomplete.length === 0) return
     this.#buffered.push(...incomplete)
-    this.#bufferedBytes += sizeOf(incomplete)
+    this.#bufferedBytes += sizeOf(incomplete.flat())
     if (this.#bufferedBytes <= Math.min(MAX_BUFFERED_BYTES, this.#deps.node.budget.maxResponseBytes / 2))
       return
     // Report it as a compaction, so that the client rereads everything.
@@ -538,7 +517,7 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
     this.#deps.onEnd(this.#id, cancellation)
   }
 
-  #respond(events: readonly Uint8Array[], revision: number): void {
+  #respond(events: readonly EventRun[], revision: number): void {
     this.#isIdle = false
     for (let from = 0, to: number; ; from = to) {
       to = this.#wantsFragments ? endOfFragment(events, from) : events.length
@@ -547,107 +526,22 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
     }
   }
 
-  #sendFragment(events: readonly Uint8Array[], revision: number, isFragment: boolean): void {
+  #sendFragment(events: readonly EventRun[], revision: number, isFragment: boolean): void {
     const { node, stream } = this.#deps
-    const parts: Uint8Array[] = []
-    let writer = new Writer(64)
+    const writer = new Writer(64)
     node.writeHeader(writer, revision)
     writer.raw(this.#idField)
     writer.optionalBool(7, isFragment)
-    for (const bytes of events) {
-      if (bytes.length < SHARED_BYTES) writer.raw(bytes)
-      else {
-        parts.push(writer.finish(), bytes)
-        writer = new Writer(0)
-      }
-    }
-    stream.send(parts.length === 0 ? writer.finish() : [...parts, writer.finish()])
+    stream.send([writer.finish(), ...events.flat()])
   }
 }
 
 /** Returns the index just past the last event that fits in the fragment starting at `from`. */
-function endOfFragment(events: readonly Uint8Array[], from: number): number {
+function endOfFragment(events: readonly EventRun[], from: number): number {
   let size = 0
   for (let at = from; at < events.length; at++) {
-    size += events[at]!.length
+    size += sizeOf(events[at]!)
     if (size > FRAGMENT_BYTES && at > from) return at
   }
   return events.length
-}
-
-/** A change, encoded as field 11 of a WatchResponse. */
-export interface EncodedEvent {
-  readonly revision: number
-  readonly isDeletion: boolean
-  readonly bytes: Uint8Array
-}
-
-/** A batch of events for etcd watches, encoded once for all watches of the same range. */
-export interface EtcdEventBatch {
-  /** This batch completes all revisions up to this one. */
-  readonly revision: number
-  readonly events: readonly EncodedEvent[]
-  readonly error: ErrorDetail | undefined
-  /** A WatchResponse with all the events but no watch ID. Undefined if one is large, or its revision incomplete. */
-  readonly response: Uint8Array | undefined
-  /**
-   * The events of the incomplete revision; empty if there is none. One revision can have millions of
-   * events, so all watchers share these bytes until it is complete.
-   */
-  readonly unfinished: readonly Uint8Array[]
-}
-
-/** Creates the format that encodes watch events for etcd clients. */
-export function etcdEventFormat(node: EtcdNode): EventFormat<EtcdEventBatch> {
-  const responseOf = (revision: number, events: readonly EncodedEvent[]): Uint8Array | undefined => {
-    if (events.length === 0 || events.at(-1)!.revision > revision) return undefined
-    if (events.some(({ bytes }) => bytes.length >= LARGE_EVENT_BYTES)) return undefined
-    const writer = new Writer(events.reduce((sum, { bytes }) => sum + bytes.length, 48))
-    node.writeHeader(writer, revision)
-    for (const { bytes } of events) writer.raw(bytes)
-    return writer.finish()
-  }
-  return {
-    name: 'etcd',
-    omitsCompactedPrevious: true,
-    createBuilder() {
-      const events: EncodedEvent[] = []
-      let size = 0
-      return {
-        add(event) {
-          const encoded = encodeEvent(event)
-          events.push(encoded)
-          return (size += encoded.bytes.length)
-        },
-        finish(revision) {
-          const unfinished = partsOf(events.filter((event) => event.revision > revision))
-          return { revision, events, error: undefined, response: responseOf(revision, events), unfinished }
-        },
-      }
-    },
-    errorMessage: (error) => ({ revision: 0, events: [], error, response: undefined, unfinished: [] }),
-  }
-}
-
-/** Concatenates encoded events, unless they are so large that a buffer for each costs little. */
-function partsOf(events: readonly EncodedEvent[]): readonly Uint8Array[] {
-  const parts = events.map(({ bytes }) => bytes)
-  return sizeOf(parts) >= parts.length * SHARED_BYTES ? parts : [Buffer.concat(parts)]
-}
-
-function encodeEvent({ entry, previous }: WatchEvent): EncodedEvent {
-  const { modRevision: revision, version } = entry
-  const isDeletion = version === 0
-  // A delete event carries only its mod revision.
-  const reported = isDeletion ? { ...entry, createRevision: 0, lease: 0n } : entry
-  const size =
-    (isDeletion ? 2 : 0) +
-    bytesFieldSize(keyEntrySize(reported)) +
-    (previous === undefined ? 0 : bytesFieldSize(keyEntrySize(previous)))
-  const writer = new Writer(size + 8)
-  writer.head(11, size)
-  writer.optionalUint(1, isDeletion ? 1 : 0)
-  writeKeyValue(writer, 2, reported)
-  if (previous !== undefined) writeKeyValue(writer, 3, previous)
-  return { revision, isDeletion, bytes: writer.finish() }
 }

@@ -102,7 +102,7 @@ export class ChangeCursor implements ChangeRead {
         isFirst = this.#hasSkippedRow = false
         this.#position = position + 1
         this.#delivered++
-        budget -= CHANGE_BYTES + (row.value?.length ?? 0)
+        budget -= CHANGE_BYTES + row.valueLength
         budget -= onChange(row, undoLog.record(this.#undoNumber).location) ?? 0
         this.#undoNumber = undoLog.after(this.#undoNumber)
       }

@@ -4,6 +4,7 @@ import type { HistorySearch } from '../index/undo-log.ts'
 import type { KeySpace } from '../key-space.ts'
 import { entryOf } from '../rows/change.ts'
 import type { KeyEntry, PastRead, StateMachine } from '../types.ts'
+import { shareableCopy } from '../../wire/encoding/vector-writer.ts'
 
 /** The cost of a search step and of reading a row, in bytes of the read budget. */
 const STEP_BYTES = 8 * 1024
@@ -63,7 +64,7 @@ export class PastReader implements PastRead {
 
   #entry(key: Uint8Array, location: number): KeyEntry | undefined {
     const change = this.#space.changeAt(location)
-    return change.value && { ...entryOf(change), key, value: Buffer.from(change.value) }
+    return change.value && { ...entryOf(change), key, value: shareableCopy(change.value) }
   }
 }
 

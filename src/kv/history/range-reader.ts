@@ -114,22 +114,25 @@ export class RangeReader implements RangeRead {
 
   #waitsFor(cell: number): boolean {
     if (!this.#mayWait || this.#space.isCached(cell) || !this.#wantsValue(cell) || this.#isFull) return false
-    const row = this.#space.rowToRead(cell)
+    const row = this.#overflows(cell) ? 0 : this.#space.rowToRead(cell)
     if (row === 0 || this.#fetched?.has(row) || row === this.#awaitedRow) return false
     this.#awaitedRow = row
     return (this.needsDisk = true)
   }
 
-  /** The stored rows of the next values. */
+  /** The stored rows of the next values, up to the end of the page. */
   #nextRows(): Set<number> {
     const rows = new Set<number>()
     const { limit } = this.#query
     let [wanted, keys, bytes] = [limit > 0 ? limit - this.#entries.length : Infinity, 0, 0]
+    let { room } = this.#entries
     for (const cells of this.#candidates(this.#remaining!)) {
       for (const cell of cells) {
         if (wanted === 0 || ++keys > AHEAD_KEYS || bytes >= AHEAD_BYTES) return rows
         if (!this.#wantsValue(cell)) continue
         wanted--
+        room -= this.#space.size(cell)
+        if (room < 0 && rows.size > 0) return rows
         const row = this.#space.rowToRead(cell)
         if (row === 0 || rows.has(row)) continue
         rows.add(row)
@@ -142,8 +145,7 @@ export class RangeReader implements RangeRead {
   /** True if the response includes the key's newest value. */
   #wantsValue(cell: number): boolean {
     if (this.#space.revision(cell) > this.#revision || this.#space.isDeleted(cell)) return false
-    const { createRevision, modRevision } = this.#space.metadata(cell)
-    return this.#matches(createRevision, modRevision) && this.#commonPrefixOf(cell) === undefined
+    return this.#newestMatches(cell) && this.#commonPrefixOf(cell) === undefined
   }
 
   /** Collects entries until the budget is spent, or until the next keys are folded into a common prefix. */
@@ -191,9 +193,8 @@ export class RangeReader implements RangeRead {
   #add(cell: number, location: number): boolean {
     const { keysOnly } = this.#query
     if (location === NEWEST) {
-      const { createRevision, modRevision } = this.#space.metadata(cell)
-      if (!this.#matches(createRevision, modRevision)) return true
-      if (this.#isFull) return false
+      if (!this.#newestMatches(cell)) return true
+      if (this.#isFull || (!keysOnly && this.#overflows(cell))) return false
       if (!keysOnly) this.#budget -= this.#space.size(cell) + (this.#space.isCached(cell) ? 0 : ROW_BYTES)
       return this.#space.encode(cell, keysOnly, this.#entries, this.#fetched)
     }
@@ -228,6 +229,18 @@ export class RangeReader implements RangeRead {
     const key = this.#space.key(cell)
     const at = key.indexOf(delimiter, foldAfter)
     return at < 0 ? undefined : key.subarray(0, at + delimiter.length)
+  }
+
+  /** True if a key's newest value is sure not to fit in the page, so that it need not be read. */
+  #overflows(cell: number): boolean {
+    return this.#entries.length > 0 && this.#space.size(cell) > this.#entries.room
+  }
+
+  #newestMatches(cell: number): boolean {
+    const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = this.#query
+    if (minModRevision + maxModRevision + minCreateRevision + maxCreateRevision === 0) return true
+    const { createRevision, modRevision } = this.#space.metadata(cell)
+    return this.#matches(createRevision, modRevision)
   }
 
   #matches(createRevision: number, modRevision: number): boolean {

@@ -11,6 +11,7 @@ import type { RecordedLease } from '../../wire/recovery/revision-record.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import type { KeySlice } from '../index/key-cells.ts'
 import { SEAL_SIZE } from '../layout.ts'
+import { SHARED_BYTES, shareableCopy } from '../../wire/encoding/vector-writer.ts'
 
 export interface ChangeMetadata {
   readonly revision: number
@@ -34,6 +35,8 @@ export interface Change extends ChangeMetadata {
   readonly key: Buffer
   /** Undefined if the key was deleted. */
   readonly value: Buffer | undefined
+  /** True if it was read from the store. Otherwise its memory may be reused after this turn. */
+  readonly isStored?: boolean
 }
 
 /** A change without its value. */
@@ -51,6 +54,23 @@ export function entryOf({
   lease,
 }: Change): KeyEntry {
   return { key, value, createRevision, modRevision: revision, version, lease }
+}
+
+/** Like `entryOf`, but the entry stays valid, and its value keeps little other memory alive. */
+export function lastingEntryOf(change: Change): KeyEntry {
+  const { key, value = NO_BYTES, createRevision, revision, version, lease } = change
+  return {
+    key: shareableCopy(key),
+    value: change.isStored && fillsItsBuffer(value) ? value : shareableCopy(value),
+    createRevision,
+    modRevision: revision,
+    version,
+    lease,
+  }
+}
+
+function fillsItsBuffer(bytes: Uint8Array): boolean {
+  return bytes.length >= SHARED_BYTES && bytes.length >= bytes.buffer.byteLength * (7 / 8)
 }
 
 /** A change's lease, or undefined if it has none or did not record the TTL. */
@@ -167,6 +187,7 @@ function putField(bytes: Buffer, start: number, tag: number, value: number): num
 export class RowReader implements Change {
   readonly #reader: Reader
   readonly #hasValues: boolean
+  readonly isStored: boolean
   /** The current change's zero-based position in the row, or -1 before the first. */
   position = -1
   revision = 0
@@ -190,7 +211,8 @@ export class RowReader implements Change {
    * @param row may or may not be sealed; its checksum is not verified
    * @param hasValues false for changes written by `summarize`. Only the length of their values is valid
    */
-  constructor(row: Uint8Array, hasValues = true) {
+  constructor(row: Uint8Array, hasValues = true, isStored = false) {
+    this.isStored = isStored
     this.#hasValues = hasValues
     this.#reader = new Reader(row)
   }

@@ -48,7 +48,7 @@ export class Rows {
     if (stored === undefined) return undefined
     this.#work.total += Cost.row + stored.length * Cost.byte
     checkSeal(storeKey, stored)
-    return new RowReader(stored)
+    return new RowReader(stored, true, true)
   }
 
   /** Reads stored rows in the background, and keeps each until it is used or until the next call completes. */
@@ -94,6 +94,13 @@ export class Rows {
       throw error instanceof DamagedDataError ? error : damaged(storeKey, 'it cannot be decoded', error)
     }
     throw damaged(storeKey, "a change's checksum does not match")
+  }
+
+  /** An unverified reader for the row of a location, if that is the stored row from which `value` has last read. */
+  lastRead(location: number): RowReader | undefined {
+    return this.#last?.number === this.#directory.number(location >>> 4)
+      ? new RowReader(this.#last.row)
+      : undefined
   }
 
   #stored(storeKey: Uint8Array): Uint8Array {

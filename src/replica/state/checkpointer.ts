@@ -99,6 +99,11 @@ export class Checkpointer {
     return this.#index
   }
 
+  /** True while the store is being replaced. */
+  get isPaused(): boolean {
+    return this.#paused
+  }
+
   /** The time since the last checkpoint, or since startup, in milliseconds. */
   get ageMs(): number {
     return this.#clock.now() - this.#writtenAt

@@ -6,6 +6,7 @@ import type { LogReset } from '../../raft/boundary.ts'
 import type { DataDirectory } from '../../storage/data-directory.ts'
 import type { StateStore } from '../../storage/state/state-store.ts'
 import type { Checkpointer } from './checkpointer.ts'
+import { type Clock, nextTurn } from '../../common/clock.ts'
 
 /**
  * Replaces the current state with a snapshot's. The on-disk log already starts after it. Calls `replaced` as soon as
@@ -19,6 +20,7 @@ export interface StateInstallerDeps {
   /** Loads the state machine from another state store. */
   readonly restore: (store: StateStore) => Promise<StateMachine>
   readonly checkpointer: Checkpointer
+  readonly clock: Clock
   readonly logger: Logger
   /** This node's memory limit in bytes, or Infinity if unknown. */
   readonly memoryBytes: number
@@ -33,11 +35,14 @@ export function stateInstaller({
   directory,
   restore,
   checkpointer,
+  clock,
   logger,
   memoryBytes,
 }: StateInstallerDeps): InstallState {
   return async ({ directory: name, boundary }, replaced) => {
     await checkpointer.pause()
+    // The new index may need the memory that the cache has borrowed.
+    while (state.machine.maintainMemory(clock.now(), 0)) await nextTurn(clock)
     await directory.replaceState(name, async (store) => {
       if (state.machine.indexUsage.totalBytes > MAX_KEPT_SHARE * indexBudgetsFor(memoryBytes).totalBytes) {
         state.machine.unload()

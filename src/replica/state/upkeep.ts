@@ -3,9 +3,14 @@ import type { Driver } from '../driver.ts'
 import type { ReplicaEvents } from '../events.ts'
 import type { Checkpointer } from './checkpointer.ts'
 import type { LogTrimmer } from './log-trimmer.ts'
+import { lendableBytes } from '../../config/memory.ts'
+import type { CurrentState } from './current-state.ts'
 
 /** The pause between cleanup steps on a quiet node. With steps only at heartbeats, a large store would need hours. */
 const CLEANUP_PAUSE_MS = 3
+
+/** The minimum interval at which the cache is resized, in milliseconds. */
+const MEMORY_INTERVAL_MS = 50
 
 export interface UpkeepDeps {
   readonly driver: Pick<Driver, 'compact' | 'fail' | 'isQuiet' | 'isStopped'>
@@ -13,10 +18,21 @@ export interface UpkeepDeps {
   readonly checkpointer: Checkpointer
   readonly trimmer: LogTrimmer
   readonly clock: Clock
+  readonly state: CurrentState
 }
 
-/** Writes checkpoints, trims the log behind them, and cleans up the state, for as long as the driver runs. */
-export function startUpkeep({ checkpointer, clock, driver, events, trimmer }: UpkeepDeps): void {
+export interface UpkeepSettings {
+  /** The memory limit, in bytes. Default: none. */
+  readonly memory?: number
+  /** The most spare memory that the value cache may borrow, in bytes. Default: none. */
+  readonly borrowedCacheBytes?: number | undefined
+}
+
+/** Writes checkpoints, trims the log behind them, cleans up the state and sizes its cache, while the driver runs. */
+export function startUpkeep(
+  { checkpointer, clock, driver, events, state, trimmer }: UpkeepDeps,
+  { borrowedCacheBytes = 0, memory = Infinity }: UpkeepSettings,
+): void {
   let cleanupTimer: Timer | undefined
   const cleanUp = (): void => {
     cleanupTimer = undefined
@@ -34,11 +50,21 @@ export function startUpkeep({ checkpointer, clock, driver, events, trimmer }: Up
       .then(() => driver.isStopped || trimmer.trim((upTo) => driver.compact(upTo)))
       .catch((error: unknown) => driver.fail(error))
   }
+  let maintainedAt = -Infinity
+  const maintainMemory = (): void => {
+    // A snapshot is being installed, whose index may need all of the memory.
+    if (checkpointer.isPaused) return
+    const { machine } = state
+    maintainedAt = clock.now()
+    const spareBytes = Math.min(borrowedCacheBytes, lendableBytes(memory, machine.indexUsage.totalBytes))
+    machine.maintainMemory(maintainedAt, spareBytes)
+  }
   events.advanced.subscribe(() => {
     if (checkpointer.isOverdue) writeIfDue()
   })
   events.ticked.subscribe(() => {
     writeIfDue()
+    if (clock.now() - maintainedAt >= MEMORY_INTERVAL_MS) maintainMemory()
     if (checkpointer.needsCleanup && driver.isQuiet) cleanupTimer ??= clock.after(CLEANUP_PAUSE_MS, cleanUp)
   })
 }

@@ -13,7 +13,7 @@ import type { CompactionSchedule } from '../state/compaction-schedule.ts'
 import { LogTrimmer } from '../state/log-trimmer.ts'
 import type { InstallState } from '../state/snapshot-installer.ts'
 import type { SnapshotSender } from '../state/snapshot-sender.ts'
-import { startUpkeep } from '../state/upkeep.ts'
+import { startUpkeep, type UpkeepSettings } from '../state/upkeep.ts'
 import { ClusterClock, ownEntries } from '../writes/own-entries.ts'
 import { KeptResponses, type KeptResponsesDeps } from '../health/kept-responses.ts'
 import { Stamper, isAddedStamp } from '../writes/stamper.ts'
@@ -36,7 +36,7 @@ export type DriverParts = Omit<
     readonly snapshotSender: Pick<SnapshotSender, 'cancel' | 'heldIndex' | 'send'>
   }
 
-export interface DriverConfig extends DriverSettings {
+export interface DriverConfig extends DriverSettings, UpkeepSettings {
   /** Default: no limit. */
   readonly maxWatches?: number
   /** The memory for unread responses, in bytes. Default: no limit. */
@@ -135,7 +135,7 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
     parts.digests.add(index, state.machine.stateHash())
     for (const listener of events.stamped.listeners) listener()
   })
-  startUpkeep({ checkpointer, clock, driver, events, trimmer })
+  startUpkeep({ checkpointer, clock, driver, events, state, trimmer }, config)
   return { driver, watches }
 }
 

@@ -269,6 +269,7 @@ function drivenParts(
       lifecycle: notes,
       leaderLookup: clientAddressOf,
       installState: stateInstaller({
+        clock,
         state,
         directory,
         restore,

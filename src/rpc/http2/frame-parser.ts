@@ -221,7 +221,10 @@ type FrameCallback = (
   to: number,
 ) => void
 
-/** Splits received bytes into frames. A frame that arrives in a single chunk is not copied. */
+/**
+ * Splits received bytes into frames. A frame that arrives in a single chunk is not copied. Nor is DATA without padding:
+ * each piece of it is reported as a frame of its own.
+ */
 export class FrameReader {
   readonly #onFrame: FrameCallback
   readonly #head = Buffer.alloc(FRAME_HEADER_BYTES)
@@ -229,13 +232,15 @@ export class FrameReader {
   /** The payload of an incomplete frame, once its header is complete. */
   #payload: Buffer | undefined
   #payloadBytes = 0
+  /** The bytes that are missing from an incomplete DATA frame whose pieces are reported. */
+  #missingBytes = 0
   #stopped = false
 
   constructor(onFrame: FrameCallback) {
     this.#onFrame = onFrame
   }
 
-  /** The stream ID of a partially received DATA frame; 0 if there is none. */
+  /** The stream ID of a partially received DATA frame with padding; 0 if there is none. */
   get arriving(): number {
     if (this.#payload === undefined || this.#head[3] !== FrameType.Data) return 0
     return this.#head.readUInt32BE(5) & 0x7fffffff
@@ -248,34 +253,31 @@ export class FrameReader {
 
   /** Reads the next chunk. Throws ConnectionError if a frame is too long, and propagates errors from `onFrame`. */
   read(chunk: Buffer): void {
-    let at = this.#headBytes > 0 ? this.#continuePartial(chunk) : 0
+    if (this.#stopped) return
+    let at = this.#headBytes > 0 ? this.#readPartial(chunk, 0) : 0
     while (chunk.length - at >= FRAME_HEADER_BYTES && !this.#stopped) {
       const end = at + FRAME_HEADER_BYTES + lengthOf(chunk, at)
       if (end > chunk.length) break
       this.#emit(chunk, at, chunk, at + FRAME_HEADER_BYTES, end)
       at = end
     }
-    if (at < chunk.length && !this.#stopped) this.#startPartial(chunk, at)
+    if (at < chunk.length && !this.#stopped) this.#readPartial(chunk, at)
   }
 
-  #startPartial(chunk: Buffer, at: number): void {
-    this.#headBytes = chunk.copy(this.#head, 0, at, at + FRAME_HEADER_BYTES)
-    if (this.#headBytes < FRAME_HEADER_BYTES) return
-    this.#payload = Buffer.allocUnsafe(lengthOf(this.#head, 0))
-    this.#payloadBytes = chunk.copy(this.#payload, 0, at + FRAME_HEADER_BYTES)
-  }
-
-  /** Continues the incomplete frame. Returns the offset of the next one. */
-  #continuePartial(chunk: Buffer): number {
-    let at = 0
-    if (this.#payload === undefined) {
-      at = chunk.copy(this.#head, this.#headBytes)
-      this.#headBytes += at
+  /** Starts or continues a frame that spans chunks. Returns the offset of the next one. */
+  #readPartial(chunk: Buffer, from: number): number {
+    const head = this.#head
+    let at = from
+    if (this.#headBytes < FRAME_HEADER_BYTES) {
+      while (this.#headBytes < FRAME_HEADER_BYTES && at < chunk.length) head[this.#headBytes++] = chunk[at++]!
       if (this.#headBytes < FRAME_HEADER_BYTES) return at
-      this.#payload = Buffer.allocUnsafe(lengthOf(this.#head, 0))
+      const length = lengthOf(head, 0)
+      if (head[3] === FrameType.Data && !has(head[4]!, Flag.Padded)) this.#missingBytes = length
+      else this.#payload = Buffer.allocUnsafe(length)
       this.#payloadBytes = 0
     }
     const payload = this.#payload
+    if (payload === undefined) return this.#emitPiece(chunk, at)
     const copied = chunk.copy(payload, this.#payloadBytes, at)
     this.#payloadBytes += copied
     if (this.#payloadBytes < payload.length) return chunk.length
@@ -283,6 +285,17 @@ export class FrameReader {
     this.#headBytes = 0
     this.#emit(this.#head, 0, payload, 0, payload.length)
     return at + copied
+  }
+
+  #emitPiece(chunk: Buffer, from: number): number {
+    const head = this.#head
+    const to = Math.min(chunk.length, from + this.#missingBytes)
+    this.#missingBytes -= to - from
+    if (this.#missingBytes === 0) {
+      this.#headBytes = 0
+      this.#emit(head, 0, chunk, from, to)
+    } else if (to > from) this.#onFrame(FrameType.Data, 0, head.readUInt32BE(5) & 0x7fffffff, chunk, from, to)
+    return to
   }
 
   #emit(head: Buffer, at: number, bytes: Buffer, from: number, to: number): void {

@@ -199,14 +199,14 @@ export class SendQueue {
 }
 
 /**
- * Frames are collected in buffers between these sizes, in bytes. The last write determines the size of the next
- * buffer.
+ * Frames are collected in buffers between these sizes, in bytes. What the last write copied determines the size of
+ * the next buffer.
  */
 const MIN_SLAB_BYTES = 512
 const MAX_SLAB_BYTES = 64 * 1024
 
 /** Payloads of at least this many bytes are passed to the socket without copying. */
-const LARGE_BYTES = 8 * 1024
+const LARGE_BYTES = 2 * 1024
 
 /**
  * Data waits while the socket has this many bytes buffered, so that pings and their acknowledgments are not delayed.
@@ -225,8 +225,10 @@ class Outbox {
   #from = 0
   #to = 0
   /** The buffers that precede that part. */
-  #chunks: Buffer[] = []
+  #chunks: Uint8Array[] = []
   #bytes = 0
+  /** The part of those bytes that is in slabs. */
+  #copiedBytes = 0
   #scheduled = false
   /**
    * The last frame, if it is DATA and can be extended: its stream ID (otherwise 0), its length, and its header's
@@ -314,7 +316,7 @@ class Outbox {
       return
     }
     this.#sealChunk()
-    this.#chunks.push(Buffer.from(bytes.buffer, bytes.byteOffset, length))
+    this.#chunks.push(bytes)
     this.#bytes += length
     this.#schedule()
   }
@@ -324,7 +326,7 @@ class Outbox {
    * socket could take.
    */
   flushIfLarge(): void {
-    if (this.#bytes >= MAX_SLAB_BYTES) this.flush()
+    if (this.#copiedBytes >= MAX_SLAB_BYTES || this.#bytes >= FULL_BYTES) this.flush()
   }
 
   /** Writes everything to the socket now. */
@@ -334,9 +336,9 @@ class Outbox {
     if (socket === undefined || this.#bytes === 0) return
     this.#sealChunk()
     const chunks = this.#chunks
-    const bytes = this.#bytes
+    const bytes = this.#copiedBytes
     this.#chunks = []
-    this.#bytes = 0
+    this.#bytes = this.#copiedBytes = 0
     this.#slab = this.#openSlab = NO_BYTES
     this.#openStream = 0
     this.#slabBytes = Math.min(Math.max(2 ** Math.ceil(Math.log2(bytes)), MIN_SLAB_BYTES), MAX_SLAB_BYTES)
@@ -362,6 +364,7 @@ class Outbox {
 
   #wrote(bytes: number): void {
     this.#to += bytes
+    this.#copiedBytes += bytes
     this.#bytes += bytes
     this.#schedule()
   }

@@ -3,6 +3,7 @@ import { ErrorCode, Flag, FrameType, MAX_FRAME_BYTES, uint32 } from './frames.ts
 import type { Headers } from './headers.ts'
 import type { Sender, SendQueue, SendResult } from './send-queue.ts'
 import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
+import { SHARED_BYTES } from '../../wire/encoding/vector-writer.ts'
 
 /** Receives a stream's events. They are never delivered synchronously from the stream's own methods. */
 export interface StreamListener {
@@ -177,7 +178,7 @@ export class Http2Stream implements Sender {
     }
     // Copy the first part, because the caller reuses its memory.
     if (!this.#tryAppend(first))
-      this.#enqueue({ type: FrameType.Data, bytes: Uint8Array.from(first), last: false })
+      this.#enqueue({ type: FrameType.Data, bytes: new Uint8Array(first), last: false })
     if (!this.#tryAppend(second)) this.#enqueue({ type: FrameType.Data, bytes: second, last: false })
   }
 
@@ -334,7 +335,7 @@ export class Http2Stream implements Sender {
   }
 
   /**
-   * Appends data to the last queued chunk, if both fit in one frame. Otherwise a slow reader would get two frames for
+   * Appends data to the last queued chunk, if both are small. Otherwise a slow reader would get two frames for
    * each small message, and fall further behind. Returns false if the data needs its own chunk.
    */
   #tryAppend(bytes: Uint8Array): boolean {
@@ -342,7 +343,8 @@ export class Http2Stream implements Sender {
     const chunk = this.#queue.at(-1)
     if (chunk?.type !== FrameType.Data || chunk.last) return false
     const length = chunk.bytes.length + bytes.length
-    if (length > MAX_FRAME_BYTES) return false
+    if (length > MAX_FRAME_BYTES || bytes.length >= SHARED_BYTES) return false
+    if (chunk.buffer === undefined && chunk.bytes.length >= SHARED_BYTES) return false
     if (chunk.buffer === undefined || chunk.buffer.length < length) {
       chunk.buffer = Buffer.allocUnsafe(Math.min(2 * length, MAX_FRAME_BYTES))
       chunk.buffer.set(chunk.bytes)

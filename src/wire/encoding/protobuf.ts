@@ -220,8 +220,9 @@ export class Writer {
     return this.#position
   }
 
-  end(start: number): void {
-    const length = this.#position - start
+  /** @param sharedBytes the part of the nested message that is not in this buffer */
+  end(start: number, sharedBytes = 0): void {
+    const length = this.#position - start + sharedBytes
     if (length < 0x80) {
       this.#buffer[start - 1] = length
       return

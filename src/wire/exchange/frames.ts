@@ -36,11 +36,13 @@ import {
   type ReadResult,
   readResultSize,
   writeReadResult,
+  type ReadResponse,
 } from '../keys/reads.ts'
 import { type TraceContext, traceContext } from './trace-context.ts'
 import { encodable } from '../keys/transaction.ts'
 import type { ClusterIds, CommandResult } from '../types.ts'
 import { type WriteTag, writeTag } from '../log/write-tag.ts'
+import { SHARED_BYTES, VectorWriter } from '../encoding/vector-writer.ts'
 
 export type { Consistency } from '../keys/reads.ts'
 
@@ -151,6 +153,16 @@ export function encodeClientHello(hello: ClientHello): Uint8Array {
 /** Encodes a frame of requests. Commands are copied unchanged. */
 export function encodeClientFrame(requests: readonly ClientRequest[]): Uint8Array {
   return clientFrame.encode({ requests })
+}
+
+/** Like `encodeClientFrame`, but the parts share the memory of large commands. */
+export function clientFrameParts(requests: readonly ClientRequest[]): Uint8Array[] {
+  let size = clientFrame.sizeOf({ requests })
+  for (const { body } of requests)
+    if ('command' in body && body.command.length >= SHARED_BYTES) size -= body.command.length
+  const writer = new VectorWriter(size)
+  clientFrame.writeTo(writer, { requests })
+  return writer.parts()
 }
 
 /**
@@ -272,6 +284,20 @@ export function decodeApplied(frame: Uint8Array): number | undefined {
   const reader = new Reader(frame)
   reader.tag()
   return reader.uint()
+}
+
+/** Encodes a frame with one read response, whose parts share the memory of its entries. */
+export function readFrameParts(
+  id: number,
+  { revision, entries, rest }: ReadResponse,
+  size: number,
+): Uint8Array[] {
+  const writer = new VectorWriter()
+  writer.head(2, optionalUintSize(id) + bytesFieldSize(size))
+  writer.optionalUint(1, id)
+  writer.head(3, size)
+  writeReadResult(writer, revision, entries, rest)
+  return writer.parts()
 }
 
 /** Collects responses and encodes them as frames. */

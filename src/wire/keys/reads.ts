@@ -326,6 +326,7 @@ export function keyEntrySize(entry: KeyEntry): number {
  */
 const MIN_CHUNK_BYTES = 1024
 const MAX_CHUNK_BYTES = 64 * 1024
+const SIZE_TOLERANCE_BYTES = 4
 
 /**
  * The entries of a response, encoded as they are found: repeated FoundEntry, as field 2. A range can have thousands,
@@ -361,6 +362,11 @@ export class EncodedEntries implements Iterable<KeyEntry> {
   /** Their size in bytes. */
   get size(): number {
     return this.#size
+  }
+
+  /** The bytes that may still be added. */
+  get room(): number {
+    return this.#maxBytes - this.#size
   }
 
   /** Their bytes, in chunks. */
@@ -423,7 +429,10 @@ export class EncodedEntries implements Iterable<KeyEntry> {
     if (this.#end + size > this.#chunk.length) {
       if (this.#end > 0) this.#full.push(this.#chunk.subarray(0, this.#end))
       const nextSize = Math.min(MAX_CHUNK_BYTES, 4 * this.#chunk.length)
-      this.#chunk = Buffer.allocUnsafeSlow(Math.max(size, MIN_CHUNK_BYTES, nextSize))
+      // The next entries are likely to have a similar size, and room for only part of one would be wasted.
+      const count = Math.floor(Math.min(nextSize, this.room + size) / size)
+      const bytes = count <= 1 ? size : count * (size + SIZE_TOLERANCE_BYTES)
+      this.#chunk = Buffer.allocUnsafeSlow(Math.max(MIN_CHUNK_BYTES, bytes))
       this.#end = 0
     }
     return this.#chunk

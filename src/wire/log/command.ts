@@ -10,9 +10,10 @@ import {
   uint,
   unlessZero,
 } from '../encoding/codec.ts'
-import { Writer } from '../encoding/protobuf.ts'
+import { Writer, NO_BYTES } from '../encoding/protobuf.ts'
 import type { Command, SessionChange } from '../types.ts'
 import { OPERATION } from '../commands/table.ts'
+import { TAG_FIELD_BYTES, withTag, type WriteTag } from './write-tag.ts'
 
 /** The field number of the user, the last field of both a command and a session change. */
 const USER_FIELD = 16
@@ -41,6 +42,13 @@ export function encodeCommand(write: Command): Uint8Array {
   return command.encode(write)
 }
 
+/** Like `encodeCommand`, for a caller that already has its `commandSize`. */
+export function encodeSizedCommand(write: Command, size: number): Uint8Array {
+  const writer = new Writer(size)
+  command.writeTo(writer, write)
+  return writer.finish()
+}
+
 /** The length of the result of `encodeCommand`. */
 export function commandSize(write: Command): number {
   return command.sizeOf(write)
@@ -55,16 +63,42 @@ export function decodeCommand(bytes: Uint8Array): Command {
   return command.decode(bytes)
 }
 
+/** What a node adds to a client's command. */
+export interface CommandAdditions {
+  readonly user?: string | undefined
+  readonly address?: string | undefined
+  readonly tag?: WriteTag | undefined
+}
+
 /**
- * Returns an encoded command without its unknown fields. They must not enter the log: another release may interpret
- * them differently, and a node that cannot apply an entry stops.
+ * Returns the data of a command's entry, with at most one copy. Unknown fields must not enter the log: another release
+ * may interpret them differently, and a node that cannot apply an entry stops.
  *
- * @param original the bytes that `decoded` was read from
+ * @param size see `commandSize`
+ * @param original the bytes that `write` was read from, if any
  */
-export function withoutUnknownFields(original: Uint8Array, decoded: Command): Uint8Array {
+export function loggedCommand(
+  write: Command,
+  size: number,
+  original: Uint8Array | undefined,
+  { user, address, tag }: CommandAdditions,
+): Uint8Array {
   // Unknown fields make it longer. Only a transaction can omit enough other bytes to make up for them.
-  const isExact = original.length === command.sizeOf(decoded) && decoded.operation.type !== 'transaction'
-  return isExact ? original : encodeCommand(decoded)
+  const isExact = original?.length === size && write.operation.type !== 'transaction'
+  const textBytes = (user === undefined ? 0 : roomFor(user)) + (address === undefined ? 0 : roomFor(address))
+  if (isExact && textBytes === 0) return tag === undefined ? original : withTag(original, tag)
+  const writer = new Writer(size + textBytes + (tag === undefined ? 0 : TAG_FIELD_BYTES))
+  if (tag !== undefined) writer.raw(withTag(NO_BYTES, tag))
+  if (isExact) writer.raw(original)
+  else command.writeTo(writer, write)
+  if (user !== undefined) writer.string(USER_FIELD, user)
+  if (address !== undefined) writer.string(ADDRESS_FIELD, address)
+  return writer.finish()
+}
+
+/** An upper bound on the size of a string field. */
+function roomFor(text: string): number {
+  return text.length * 3 + 8
 }
 
 /** Appends the caller's user name to an encoded command. */
@@ -78,7 +112,7 @@ export function withAddress(encoded: Uint8Array, address: string | undefined): U
 }
 
 function withString(encoded: Uint8Array, field: number, text: string): Uint8Array {
-  const writer = new Writer(encoded.length + text.length * 3 + 8)
+  const writer = new Writer(encoded.length + roomFor(text))
   writer.raw(encoded)
   writer.string(field, text)
   return writer.finish()

@@ -27,23 +27,23 @@ export const TAG_NUMBER_BYTES = 6
 const FIELD_HEADER = 0x92_01_00 + 2 * TAG_NUMBER_BYTES
 const ORIGIN_OFFSET = 3
 const SEQUENCE_OFFSET = ORIGIN_OFFSET + TAG_NUMBER_BYTES
-const FIELD_BYTES = SEQUENCE_OFFSET + TAG_NUMBER_BYTES
+export const TAG_FIELD_BYTES = SEQUENCE_OFFSET + TAG_NUMBER_BYTES
 
 /** Prepends a tag to an encoded command or session change. The entry itself has the term. */
 export function withTag(encoded: Uint8Array, { origin, sequence }: WriteTag): Uint8Array {
-  const data = Buffer.allocUnsafe(FIELD_BYTES + encoded.length)
+  const data = Buffer.allocUnsafe(TAG_FIELD_BYTES + encoded.length)
   data.writeUIntBE(FIELD_HEADER, 0, ORIGIN_OFFSET)
   data.writeUIntBE(origin, ORIGIN_OFFSET, TAG_NUMBER_BYTES)
   data.writeUIntBE(sequence, SEQUENCE_OFFSET, TAG_NUMBER_BYTES)
-  data.set(encoded, FIELD_BYTES)
+  data.set(encoded, TAG_FIELD_BYTES)
   return data
 }
 
 /** Returns the sequence number in an entry's tag, or 0 if it has no tag from this origin. */
 export function taggedSequence(data: Uint8Array, origin: number): number {
-  const isTagged = data.length >= FIELD_BYTES && numberAt(data, 0, ORIGIN_OFFSET) === FIELD_HEADER
+  const isTagged = data.length >= TAG_FIELD_BYTES && numberAt(data, 0, ORIGIN_OFFSET) === FIELD_HEADER
   return isTagged && numberAt(data, ORIGIN_OFFSET, SEQUENCE_OFFSET) === origin
-    ? numberAt(data, SEQUENCE_OFFSET, FIELD_BYTES)
+    ? numberAt(data, SEQUENCE_OFFSET, TAG_FIELD_BYTES)
     : 0
 }
 

@@ -2,6 +2,7 @@ import type { AppendEntries, Message, RequestVote, RequestVoteReply } from '../.
 import { decodeEntries, encodedRuns } from '../log/entry.ts'
 import { type Hello, hello as helloMessage } from './hello.ts'
 import { assertOnce, assertRoom, Reader, WireError, Writer } from '../encoding/protobuf.ts'
+import { SHARED_BYTES, VectorWriter } from '../encoding/vector-writer.ts'
 
 // Handwritten, unlike most codecs: entries are copied without re-encoding, and validated against the rest of their
 // message.
@@ -20,16 +21,25 @@ export interface PeerFrame {
  * @param logBatch the latest log batch on this node's disk; 0 to omit it
  */
 export function encodePeerFrame(messages: readonly Message[], logBatch = 0): Uint8Array {
+  const frame = encodeVectoredFrame(messages, logBatch)
+  return frame instanceof Uint8Array ? frame : Buffer.concat(frame)
+}
+
+/** Like `encodePeerFrame`, but a large frame consists of parts, which share the memory of its entries. */
+export function encodeVectoredFrame(
+  messages: readonly Message[],
+  logBatch: number,
+): Uint8Array | Uint8Array[] {
   let size = 0
   for (const message of messages) size += sizeHint(message)
-  const writer = new Writer(size)
+  const writer = size < SHARED_BYTES ? new Writer(size) : new VectorWriter()
   for (const message of messages) {
     const start = writer.begin(2)
     writeMessage(writer, message)
     writer.end(start)
   }
   writer.optionalUint(3, logBatch)
-  return writer.finish()
+  return writer instanceof VectorWriter ? writer.parts() : writer.finish()
 }
 
 /** The approximate size of a message in bytes. An upper bound if node ids are short. */

@@ -7,17 +7,28 @@ import {
   encodeApplied,
   ServerFrameWriter,
   type ClientFrame,
+  readFrameParts,
 } from '../../../wire/exchange/frames.ts'
 import { WireError } from '../../../wire/encoding/protobuf.ts'
-import { RESPONSE_OVERHEAD_BYTES, type ReadResponse, readResultSize } from '../../../wire/keys/reads.ts'
+import {
+  RESPONSE_OVERHEAD_BYTES,
+  type ReadResponse,
+  readResultSize,
+  EncodedEntries,
+} from '../../../wire/keys/reads.ts'
 import type { CommandResult } from '../../../wire/types.ts'
 import type { Pacing, Request, Responder } from '../../../requests/request.ts'
 import type { ExchangeHost } from './host.ts'
 import { internalStatus } from '../../../rpc/grpc-errors.ts'
 import { guarded, INTERNAL_MESSAGE } from '../../../common/error-handler.ts'
+import { SHARED_BYTES } from '../../../wire/encoding/vector-writer.ts'
+import { type OutgoingMessage, sendParts, sizeOf } from '../../../rpc/message-framing.ts'
 
 /** A frame is flushed early once it reaches this many bytes. */
 const FRAME_BYTES = 256 * 1024
+
+/** From this size on, a read response gets its own frame if that saves copying it. */
+const OWN_FRAME_BYTES = 2 * SHARED_BYTES
 
 /**
  * The sending side of a stream of batched requests. All responses from one event loop turn (one commit, or one round of
@@ -136,6 +147,11 @@ export class FrameResponder implements Responder<CommandResult | ReadResponse> {
       // Flush the buffered responses before a large one. Clients have their own message size limit, and no single
       // response exceeds the default.
       const size = readResultSize(revision, entries, rest)
+      if (
+        size >= OWN_FRAME_BYTES &&
+        (entries instanceof EncodedEntries || size >= entries.length * SHARED_BYTES)
+      )
+        return this.#sendAlone(readFrameParts(id, result, size))
       if (this.#responses.size + size + RESPONSE_OVERHEAD_BYTES > FRAME_BYTES) this.#flush()
       this.#responses.read(id, revision, entries, rest, size)
     } else {
@@ -143,6 +159,14 @@ export class FrameResponder implements Responder<CommandResult | ReadResponse> {
       this.#responses.result(id, result)
     }
     this.#flushSoon()
+  }
+
+  #sendAlone(frame: readonly Uint8Array[]): void {
+    this.#flush()
+    this.pendingCount--
+    if (!this.isClosed) this.send(frame)
+    // This ends the stream after its last response.
+    this.#flush()
   }
 
   failed(error: ErrorDetail, id: number): void {
@@ -184,10 +208,12 @@ export class FrameResponder implements Responder<CommandResult | ReadResponse> {
   readonly #flushOrAbort = guarded(this.#flush, this.abort)
 
   /** Disconnects a client that has too much unread data. */
-  send(frame: Uint8Array): void {
-    this.#owner.sent?.(frame.length)
-    if (!this.#client.full) this.#client.send(frame)
-    else this.#disconnect()
+  send(frame: OutgoingMessage): void {
+    const isWhole = frame instanceof Uint8Array
+    this.#owner.sent?.(isWhole ? frame.length : sizeOf(frame))
+    if (this.#client.full) this.#disconnect()
+    else if (isWhole) this.#client.send(frame)
+    else sendParts(this.#client, frame)
   }
 
   #disconnect(): void {

@@ -1,5 +1,4 @@
 import { Level } from '../../../kv/feature-level.ts'
-import { Writer } from '../../../wire/encoding/protobuf.ts'
 import { stepResultsOf } from '../../../wire/keys/transaction.ts'
 import {
   writeKeyValue,
@@ -21,6 +20,9 @@ import { stepResponse, type TxnOutcome, txnResponse } from './responses.ts'
 import { checkSizes, putOf, transactionOf } from './txn.ts'
 import type { MethodHandler } from '../calls.ts'
 import { DEFAULT_MAX_RESPONSE_BYTES } from '../../../wire/commands/transaction.ts'
+import { copiedSize, VectorWriter } from '../../../wire/encoding/vector-writer.ts'
+import type { OutgoingMessage } from '../../../rpc/message-framing.ts'
+import type { KeyEntry } from '../../../wire/types.ts'
 
 /** The unary methods of `etcdserverpb.KV`. */
 export function kvMethods(node: EtcdNode): Readonly<Record<string, MethodHandler>> {
@@ -49,7 +51,7 @@ export function kvMethods(node: EtcdNode): Readonly<Record<string, MethodHandler
     return { revision, succeeded, results: stepResultsOf(results) }
   }
 
-  async function put(request: PutRequest, caller: Caller, bytes: number): Promise<Uint8Array> {
+  async function put(request: PutRequest, caller: Caller, bytes: number): Promise<OutgoingMessage> {
     checkSize(bytes)
     // Attaching a key to a lease requires write permission for one of the lease's keys. Only a transaction checks
     // that.
@@ -57,27 +59,27 @@ export function kvMethods(node: EtcdNode): Readonly<Record<string, MethodHandler
     if (request.ignore_value || request.ignore_lease || hasSharedLease)
       return await runSingleOp({ request_put: request }, caller)
     const { revision, current: previous } = await store.write(putOf(request), caller)
-    const writer = new Writer(64)
+    const writer = new VectorWriter(roomFor(previous))
     node.writeHeader(writer, revision)
     if (previous !== undefined) writeKeyValue(writer, 2, previous)
-    return writer.finish()
+    return writer.parts()
   }
 
   /** Runs a single step as a transaction. Resolves to its response, with a full header. */
-  async function runSingleOp(op: RequestOp, caller: Caller): Promise<Uint8Array> {
+  async function runSingleOp(op: RequestOp, caller: Caller): Promise<OutgoingMessage> {
     return stepResponse(node, op, await run({ compare: [], success: [op], failure: [] }, caller))
   }
 
-  async function deleteRange(request: DeleteRangeRequest, caller: Caller): Promise<Uint8Array> {
+  async function deleteRange(request: DeleteRangeRequest, caller: Caller): Promise<OutgoingMessage> {
     const { key, range_end: end, prev_kv: previous } = request
     if (end.length > 0) return runSingleOp({ request_delete_range: request }, caller)
     if (key.length === 0) throw errors.emptyKey
     const { revision, succeeded, current } = await store.write({ type: 'delete', key, previous }, caller)
-    const writer = new Writer(64)
+    const writer = new VectorWriter(roomFor(current))
     node.writeHeader(writer, revision)
     writer.optionalUint(2, succeeded ? 1 : 0)
     if (current !== undefined) writeKeyValue(writer, 3, current)
-    return writer.finish()
+    return writer.parts()
   }
 
   async function compact(request: { readonly revision: string }, caller: Caller): Promise<object> {
@@ -115,4 +117,9 @@ export function kvMethods(node: EtcdNode): Readonly<Record<string, MethodHandler
     },
     Compact: compact,
   }
+}
+
+/** The buffer for a response with a header and at most one entry. */
+function roomFor(entry: KeyEntry | undefined): number {
+  return entry === undefined ? 64 : 128 + copiedSize(entry.key.length) + copiedSize(entry.value.length)
 }

@@ -1,10 +1,10 @@
-import { Writer } from '../../../wire/encoding/protobuf.ts'
 import type { ReadResponse } from '../../../wire/keys/reads.ts'
 import type { StepResponse } from '../../../wire/keys/transaction.ts'
 import type { KeyEntry } from '../../../wire/types.ts'
 import { type RangeRequest, type RequestOp, type TxnRequest, writeKeyValue } from '../messages.ts'
 import type { EtcdNode } from '../node.ts'
 import { sortAndLimit, isCounted, planOf } from './ranges.ts'
+import { VectorWriter } from '../../../wire/encoding/vector-writer.ts'
 
 const NO_INCREMENTS = 'an etcd request has no increments, and so cannot cross a bound'
 
@@ -32,21 +32,21 @@ export interface TxnOutcome extends Branch {
 const RESPONSE_FIELDS = Object.freeze({ range: 1, put: 2, delete: 3, transaction: 4 })
 
 /** Encodes a TxnResponse by hand, because every Kubernetes write is a transaction and the generic encoder is slow. */
-export function txnResponse(node: EtcdNode, request: TxnRequest, outcome: TxnOutcome): Uint8Array {
+export function txnResponse(node: EtcdNode, request: TxnRequest, outcome: TxnOutcome): Uint8Array[] {
   const encoder = new ResponseEncoder(node, outcome)
   encoder.writeBranch(request, outcome)
-  return encoder.writer.finish()
+  return encoder.writer.parts()
 }
 
 /** Encodes the response to a request that was run as the only step of a transaction. */
-export function stepResponse(node: EtcdNode, op: RequestOp, outcome: TxnOutcome): Uint8Array {
+export function stepResponse(node: EtcdNode, op: RequestOp, outcome: TxnOutcome): Uint8Array[] {
   const encoder = new ResponseEncoder(node, outcome)
   encoder.writeStep(op, outcome.results[0]!)
-  return encoder.writer.finish()
+  return encoder.writer.parts()
 }
 
 class ResponseEncoder {
-  readonly writer = new Writer()
+  readonly writer = new VectorWriter()
   readonly #outcome: TxnOutcome
   /**
    * The revision that the next step reports. Steps before the first write report the revision preceding the

@@ -8,6 +8,7 @@ import { statusOf } from '../calls.ts'
 import { writeKeyValue } from '../messages.ts'
 import type { EtcdNode } from '../node.ts'
 import type { RangeRead } from './ranges.ts'
+import { SHARED_BYTES, VectorWriter } from '../../../wire/encoding/vector-writer.ts'
 
 /**
  * Fast paths for the two most common calls: a get or a put of a single key, without options. They avoid both the
@@ -22,13 +23,13 @@ export function simpleGetHandler(node: EtcdNode, fallback: UnaryHandler): UnaryH
     const respond = ({ revision, entries: [entry] }: ReadResponse): void => {
       const valueBytes = entry?.value.length ?? 0
       if (valueBytes > node.budget.smallBytes && node.budget.isTight) return fallback(call)
-      const writer = new Writer(valueBytes + 256)
+      const writer = valueBytes < SHARED_BYTES ? new Writer(valueBytes + 256) : new VectorWriter()
       node.writeHeader(writer, revision)
       if (entry !== undefined) {
         writeKeyValue(writer, 2, entry)
         writer.uint(4, 1)
       }
-      call.respond(writer.finish())
+      call.respond(writer instanceof VectorWriter ? writer.parts() : writer.finish())
     }
     const read = { keys, consistency: 'linearizable', revision: 0 } as const
     node.store.submit(KV_METHODS.Get, read, call, respond, (error) => call.fail(statusOf(error)))
