@@ -48,6 +48,25 @@ describe('gRPC-framed messages', () => {
     assert.deepEqual(heard.tooLong, [11])
   })
 
+  it('grow to at most eight times what has arrived, with few copies', (t) => {
+    const allocations = [t.mock.method(Buffer, 'allocUnsafe'), t.mock.method(Buffer, 'allocUnsafeSlow')]
+    const sizes = (): number[] =>
+      allocations.flatMap(({ mock }) => mock.calls.map((call) => call.arguments[0]))
+    for (const length of [16_384, 16_385, 131_072, 131_073, 1_048_577]) {
+      const message = Buffer.alloc(length, 'seven..')
+      const bytes = framed(message)
+      const heard = new Recorder(length)
+      for (const { mock } of allocations) mock.resetCalls()
+      for (let at = 0; at < bytes.length; at += 999) {
+        heard.read(bytes.subarray(at, at + 999))
+        assert.ok(Math.max(...sizes()) <= Math.max(16_384, 8 * (at + 999)))
+      }
+      assert.ok(sizes().reduce((sum, size) => sum + size) < 1.15 * length)
+      assert.deepEqual(heard.messages, [message])
+      assert.equal(heard.messages[0]!.buffer.byteLength, length)
+    }
+  })
+
   it('allocate memory as data arrives, not by their declared length', () => {
     const MiB = 1024 * 1024
     const before = process.memoryUsage().arrayBuffers

@@ -1,6 +1,12 @@
 import type { EventFormat } from '../../watch/events.ts'
 import { bytesFieldSize, NO_BYTES, Writer } from '../../wire/encoding/protobuf.ts'
-import { sliceParts, VectorWriter } from '../../wire/encoding/vector-writer.ts'
+import {
+  copiedSize,
+  shareableCopy,
+  SHARED_BYTES,
+  sliceParts,
+  VectorWriter,
+} from '../../wire/encoding/vector-writer.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { keyEntrySize } from '../../wire/keys/reads.ts'
 import type { WatchEvent } from '../../wire/keys/watch.ts'
@@ -25,6 +31,8 @@ export interface EtcdEventBatch {
   readonly header: Uint8Array
   /** The events, as field 11 of a WatchResponse. */
   readonly body: readonly Uint8Array[]
+  /** The results of `splitEvents`, for each combination of filters. */
+  splits?: (SplitEvents | undefined)[]
 }
 
 /** The parts of one or more whole events. */
@@ -72,12 +80,18 @@ interface SplitEvents {
   readonly incomplete: readonly EventRun[]
 }
 
-/** Returns the events that pass a watch's filters. */
-export function splitEvents(batch: EtcdEventBatch, filters: readonly number[] | undefined): SplitEvents {
-  const { body, events, revision } = batch
-  const wanted = events.filter(
-    ({ isDeletion }) => filters?.includes(isDeletion ? NO_DELETIONS : NO_PUTS) !== true,
-  )
+/** Returns the events that pass a watch's filters. Watches with the same filters share the parts, and so their JSON. */
+export function splitEvents(batch: EtcdEventBatch, filters: readonly number[] = []): SplitEvents {
+  const wantsPuts = !filters.includes(NO_PUTS)
+  const wantsDeletions = !filters.includes(NO_DELETIONS)
+  const splits = (batch.splits ??= [])
+  return (splits[Number(wantsPuts) + 2 * Number(wantsDeletions)] ??= split(
+    batch,
+    batch.events.filter(({ isDeletion }) => (isDeletion ? wantsDeletions : wantsPuts)),
+  ))
+}
+
+function split({ body, events, revision }: EtcdEventBatch, wanted: readonly EncodedEvent[]): SplitEvents {
   const runsOf = wanted.length === events.length ? viewsOf : copiesOf
   const completeCount = wanted.findLastIndex((event) => event.revision <= revision) + 1
   return {
@@ -97,8 +111,13 @@ function viewsOf(body: readonly Uint8Array[], events: readonly EncodedEvent[]): 
 /** Views of small events would keep the events between them in memory. */
 function copiesOf(body: readonly Uint8Array[], events: readonly EncodedEvent[]): EventRun[] {
   return groupsOf(events).map((group) => {
-    const writer = new VectorWriter(0)
-    for (const { start, end } of group) for (const part of sliceParts(body, start, end)) writer.raw(part)
+    const parts = group.flatMap(({ start, end }) => sliceParts(body, start, end))
+    const writer = new VectorWriter(parts.reduce((sum, { length }) => sum + copiedSize(length), 0))
+    for (const part of parts) {
+      // A small value and its previous value can add up to a large view of the batch's own buffer.
+      const keepsBatchAlive = part.length >= SHARED_BYTES && part.buffer === body[0]!.buffer
+      writer.raw(keepsBatchAlive ? shareableCopy(part) : part)
+    }
     return writer.parts()
   })
 }

@@ -75,10 +75,11 @@ describe('JSON responses', () => {
         const type = `${service.split('.')[0]}.${name}`
         for (const [i, message] of fc.sample(messages(type), { seed: 52, numRuns: 12 }).entries()) {
           const bytes = method.responseSerialize(message)
-          const cuts = name === 'WatchResponse' ? [0] : [0, i, i, 7 * i, 30 * i]
+          const cuts = [0, i, i, 7 * i, 30 * i]
           const parts = cuts.map((from, at) => bytes.subarray(from, cuts[at + 1]))
           const wanted = JSON.stringify(shown(type, method.responseDeserialize(bytes) as never))
           assert.equal(textOf(responses.chunks(type, parts)), wanted)
+          assert.equal(textOf(responses.chunks(type, parts, '[', ']')), `[${wanted}]`)
           if (bytes.length === 0) continue
           const chunksOf = responses.inSlices(type, bytes.length)
           let text = ''
@@ -99,6 +100,16 @@ describe('JSON responses', () => {
       method.responseSerialize({ watch_id: id }),
       shared,
       method.responseSerialize({ events: [{}] }),
+    ])
+  })
+
+  it('share events that span several parts', () => {
+    const method = methodsOf(protos, 'etcdserverpb.Watch').Watch!
+    const bytes = method.responseSerialize({ events: [{ kv: { value: Buffer.alloc(300_000, 'abcde') } }] })
+    const shared = [bytes.subarray(0, 12), bytes.subarray(12)]
+    assertShared('etcdserverpb.WatchResponse', method, (id) => [
+      method.responseSerialize({ watch_id: id }),
+      ...shared,
     ])
   })
 

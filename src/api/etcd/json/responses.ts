@@ -1,4 +1,5 @@
-import { isMultipart, type OutgoingMessage } from '../../../rpc/message-framing.ts'
+import { isMultipart, type OutgoingMessage, sizeOf } from '../../../rpc/message-framing.ts'
+import { sliceParts } from '../../../wire/encoding/vector-writer.ts'
 import type { Field, JsonCodec } from './codec.ts'
 
 /** A fragment of JSON text. */
@@ -40,8 +41,9 @@ interface Output {
   isWaiting?: boolean
 }
 
-/** A part of a response that has a shared field. */
-interface SharedPart {
+/** The fewest consecutive parts of a response that consist of whole fields. */
+interface SharedRun {
+  readonly parts: readonly Uint8Array[]
   /** All encoded fields except the shared one. */
   readonly others: readonly Uint8Array[]
   /** Its comma-separated values, converted only as far as some stream has needed them. Undefined if there are none. */
@@ -55,7 +57,8 @@ interface SharedPart {
  */
 export class JsonResponses {
   readonly #codec: JsonCodec
-  readonly #sharedParts = new WeakMap<Uint8Array, SharedPart>()
+  /** By their first part. */
+  readonly #sharedRuns = new WeakMap<Uint8Array, SharedRun>()
 
   constructor(codec: JsonCodec) {
     this.#codec = codec
@@ -95,10 +98,7 @@ export class JsonResponses {
     }
   }
 
-  /**
-   * Each part must consist of whole fields. Streams that send the same values have the same parts, and share their
-   * JSON.
-   */
+  /** Streams that send the same values have the same parts, and share their JSON. */
   *#sharedResponse(
     type: string,
     parts: readonly Uint8Array[],
@@ -106,13 +106,13 @@ export class JsonResponses {
     after: string,
   ): Generator<Chunk, void, void> {
     const field = SHARED_FIELDS[type]!
-    const sharedParts = parts.map((part) => this.#sharedPart(field, part))
-    const otherFields = new PartsReader(sharedParts.flatMap((part) => part.others))
+    const runs = this.#runsOf(field, parts)
+    const otherFields = new PartsReader(runs.flatMap((run) => run.others))
     const out = { text: '' }
     const head = [...chunksOf(this.#message(type, otherFields, otherFields.length, out), out)].join('')
     let pending = before + head.slice(0, -1)
     let hasValues = false
-    for (const { values } of sharedParts) {
+    for (const { values } of runs) {
       if (values === undefined) continue
       pending += hasValues ? ',' : `${head === '{}' ? '' : ','}${field.start}`
       hasValues = true
@@ -135,29 +135,49 @@ export class JsonResponses {
     yield `${pending}${hasValues ? field.end : ''}}${after}`
   }
 
-  #sharedPart(field: SharedField, bytes: Uint8Array): SharedPart {
-    let part = this.#sharedParts.get(bytes)
-    if (part !== undefined) return part
-    const reader = new PartsReader([bytes])
-    const otherFields: Uint8Array[] = []
+  #runsOf(field: SharedField, parts: readonly Uint8Array[]): SharedRun[] {
+    const reader = new PartsReader(parts)
+    const runs: SharedRun[] = []
+    for (let first = 0; first < parts.length; first += runs.at(-1)!.parts.length) {
+      const known = this.#sharedRuns.get(parts[first]!)
+      if (known?.parts.every((part, i) => part === parts[first + i]) === true) {
+        runs.push(known)
+        reader.at += sizeOf(known.parts)
+      } else runs.push(this.#readRun(field, reader, parts, first))
+    }
+    return runs
+  }
+
+  /** @param reader reads `message`, and is at the start of the part with the index `first` */
+  #readRun(
+    field: SharedField,
+    reader: PartsReader,
+    message: readonly Uint8Array[],
+    first: number,
+  ): SharedRun {
+    const start = reader.at
+    const parts = [message[first]!]
+    const others: Uint8Array[] = []
     let hasValues = false
-    while (reader.at < bytes.length) {
+    for (let end = start + parts[0]!.length; reader.at < end;) {
       const from = reader.at
-      if (reader.skipField() === field.number) hasValues = true
-      else otherFields.push(bytes.subarray(from, reader.at))
+      const number = reader.skipField()
+      for (; end < reader.at; end += parts.at(-1)!.length) parts.push(message[first + parts.length]!)
+      if (number === field.number) hasValues = true
+      else others.push(...sliceParts(parts, from - start, reader.at - start))
     }
     const out = { text: '' }
     const values = hasValues
-      ? { chunks: [], rest: chunksOf(this.#values(field, reader, out), out) }
+      ? { chunks: [], rest: chunksOf(this.#values(field, new PartsReader(parts), out), out) }
       : undefined
-    part = { others: otherFields, values }
-    if (bytes.length >= SHARED_BYTES) this.#sharedParts.set(bytes, part)
-    return part
+    const run = { parts, others, values }
+    if (reader.at - start >= SHARED_BYTES) this.#sharedRuns.set(parts[0]!, run)
+    return run
   }
 
   *#values(field: SharedField, reader: PartsReader, out: Output): Steps {
     let separator = ''
-    for (reader.at = 0; reader.at < reader.length;) {
+    while (reader.at < reader.length) {
       if (reader.skipField() !== field.number) continue
       out.text += separator
       separator = ','

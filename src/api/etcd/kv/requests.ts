@@ -21,6 +21,11 @@ import type {
   TxnRequest,
 } from '../messages.ts'
 
+const int32 = mapped<number, number>(
+  uint32,
+  (value) => value >>> 0,
+  (value) => value | 0,
+)
 const int64 = mapped<number, string>(uint, Number, String)
 const lease = mapped<bigint, string>(leaseId, BigInt, String)
 
@@ -29,8 +34,8 @@ const range = message<RangeRequest>({
   range_end: [2, bytes],
   limit: [3, int64],
   revision: [4, int64],
-  sort_order: [5, uint32],
-  sort_target: [6, uint32],
+  sort_order: [5, int32],
+  sort_target: [6, int32],
   serializable: [7, bool],
   keys_only: [8, bool],
   count_only: [9, bool],
@@ -56,8 +61,8 @@ const deleteRange = message<DeleteRangeRequest>({
 })
 
 const compare = message<Compare>({
-  result: [1, uint32],
-  target: [2, uint32],
+  result: [1, int32],
+  target: [2, int32],
   key: [3, bytes],
   version: [4, optional(int64)],
   create_revision: [5, optional(int64)],
@@ -97,7 +102,8 @@ const DECODERS = new Map<string, (request: Uint8Array) => unknown>([
 
 /**
  * Gives the frequent methods a faster decoder with the same results. The generic one remains for what is rare: negative
- * or huge numbers, nested transactions, and the errors for malformed requests.
+ * or huge numbers, nested transactions, and the errors for malformed requests. Only a field of the wrong wire type
+ * differs: it is skipped like an unknown field, whereas the generic decoder misreads it.
  */
 export function withFastDecoder(method: Method): Method {
   const decode = DECODERS.get(method.path)
