@@ -226,6 +226,7 @@ export class SimulatedNode {
     this.#process = process
     process.clock.setRate(this.#clockRate)
     process.clock.skewMs = this.#skewMs
+    process.clock.busyShare = this.#world.plan.busyShare ?? 0
     this.disk.behavior.crashIn = this.disk.behavior.crashAt = undefined
     this.starts++
     this.#world.trace.note(this.id, () => 'starts')

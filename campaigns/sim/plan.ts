@@ -107,6 +107,8 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
   )
   const leaseReads = !faults.some(({ fault }) => changesClock(fault))
   const selfRepair = options.selfRepair ? selfRepairPlanOf(seed, nodes) : undefined
+  // The other modes size their quotas, links and time limits for small values and idle CPUs.
+  const isPlain = faults.length > 0 && !options.swarm && !options.selfRepair && !options.recovery
   return {
     seed,
     nodes,
@@ -122,6 +124,8 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
     cacheBytes: rng.pick([0, 4096, 1024 * 1024]),
     limits: { ...limitsOf(rng, options), times: timeLimitsOf(seed) },
     tuning: tuningOf(seed),
+    hasLargeValues: isPlain && Rng.of(seed, 'large values').chance(0.2),
+    busyShare: isPlain && Rng.of(seed, 'busy').chance(0.2) ? 0.9 : 0,
     summaries: Rng.of(seed, 'summaries').pick([undefined, { recentBytes: 0, maxFraction: Infinity }]),
     history: historyOf(seed),
     clients,
@@ -196,7 +200,10 @@ function tuningOf(seed: number): Omit<KvTuning, 'cacheBytes'> {
     maxTombstones: rng.pick([0, 0, 0, 10]),
     // This makes deleting a few dozen keys behave like deleting a million in production.
     workPerTurn: rng.pick([1, 2, 5, 1500]),
-    spareRowBytes: 2 * 1024 * 1024,
+    // A run has too few keys to fill a cache with current values, and too few changes to fill a block of the usual size.
+    minLiveCacheShare: rng.pick([0, 0, 0.05, 2 / 3]),
+    blockBytes: rng.pick([512, 1024, 16 * 1024]),
+    spareRowBytes: rng.pick([0, 64 * 1024, 64 * 1024]),
     poisonsFreedMemory: true,
   })
 }

@@ -19,6 +19,10 @@ export interface Settings {
   readonly logTailBytes: number
   readonly logKeepBytes: number
   readonly cacheBytes: number
+  /** Some values are so large that messages share them instead of copying them. Default: false. */
+  readonly hasLargeValues?: boolean
+  /** The share of the time for which the nodes report a busy event loop, which makes small batches wait. Default: 0. */
+  readonly busyShare?: number
   readonly limits: KvLimits
   readonly tuning: Omit<KvTuning, 'cacheBytes'>
   /** If set, even a tiny store starts from summaries of its rows. */

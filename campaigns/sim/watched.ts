@@ -148,7 +148,8 @@ export class WatchedMachine implements StateMachine {
   }
 
   maintainMemory(nowMs: number, spareBytes: number): boolean {
-    return this.#machine.maintainMemory(nowMs, spareBytes)
+    // In every fifth second, the index appears to need the spare memory.
+    return this.#machine.maintainMemory(nowMs, nowMs % 5000 < 4000 ? spareBytes : 0)
   }
 
   get cacheUsage() {

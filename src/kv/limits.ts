@@ -86,6 +86,10 @@ export const KV_LIMITS: KvLimits = Object.freeze({
 export interface KvTuning {
   /** The size of the cache for recently used values, in bytes. */
   readonly cacheBytes: number
+  /** The cache borrows more only while this share of it holds current values. Otherwise it compacts a slab. */
+  readonly minLiveCacheShare: number
+  /** New rows are written back to back into blocks of at least this many bytes. A multiple of 4. */
+  readonly blockBytes: number
   /** The memory of written rows that is kept for the next ones, in bytes. */
   readonly spareRowBytes: number
   /** Overwrites memory when it is released for reuse, so that tests notice a view that outlives it. */
@@ -102,6 +106,8 @@ export interface KvTuning {
 
 export const KV_TUNING: KvTuning = Object.freeze({
   cacheBytes: 32 * MIB,
+  minLiveCacheShare: 2 / 3,
+  blockBytes: 256 * 1024,
   spareRowBytes: 2 * MIB,
   poisonsFreedMemory: false,
   rowBytes: 8 * 1024,

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import type { ApplyResult } from '../../src/kv/types.ts'
 import { WHOLE_RANGE } from '../../src/wire/keys/range.ts'
 import { outOfBoundsIn, stepResultsOf } from '../../src/wire/keys/transaction.ts'
@@ -132,3 +133,46 @@ describe('transactions', () => {
 function transaction(body: Partial<Transaction>): Step {
   return { type: 'transaction', conditions: [], then: [], otherwise: [], ...body }
 }
+
+describe('a put with one condition', () => {
+  it('has the same effect as with the condition twice, which needs a plan', async () => {
+    const rng = Rng.of(1, 'guarded puts')
+    const limits = { maxLeases: 1, maxLargeLeaseBytes: 200 }
+    const [direct, planned] = [await Replica.create(limits), await Replica.create(limits)]
+    for (const replica of [direct, planned]) {
+      replica.raise()
+      replica.run({ type: 'grantLease', lease: 1n, ttlMs: 1000 })
+    }
+    const outcomeOf = (result: ApplyResult) =>
+      'code' in result ? result : { ...result, results: result.results?.bytes }
+    for (let i = 0; i < 1000; i++) {
+      const key = `${rng.below(30)}`
+      const condition = {
+        from: bytes(key),
+        to: bytes(`${key}\0`),
+        subject: rng.pick(['modRevision', 'createRevision', 'version'] as const),
+        comparison: rng.pick(['equal', 'notEqual', 'less', 'greater', 'missingOrNotEqual'] as const),
+        with: rng.pick([0, 1, direct.machine.revision]),
+      }
+      const options = rng.pick([
+        {},
+        {},
+        { lease: 1n },
+        { lease: 2n },
+        { previous: true },
+        { keepsLease: true },
+        { ttlMs: 1000 },
+      ])
+      const then: Step[] = [
+        { type: 'put', key: bytes(rng.pick([key, 'other'])), value: bytes(`${i}`), ...options },
+      ]
+      const maxBytes = rng.pick([15, 16, 1000])
+      assert.deepEqual(
+        outcomeOf(apply(direct, { conditions: [condition], then }, maxBytes)),
+        outcomeOf(apply(planned, { conditions: [condition, condition], then }, maxBytes)),
+      )
+      assert.equal(direct.machine.stateHash(), planned.machine.stateHash())
+    }
+    assert.ok(direct.machine.revision > 100)
+  })
+})

@@ -167,9 +167,14 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
-        find: `    batch.put(...stateRecord(next))\n    await batch.write({ sync: true })\n`,
+        find: `    batch.put(...stateRecord(next))\n    // The entries come last`,
+        replace: `    // The entries come last`,
+      },
+      {
+        file: 'src/storage/log/level-log-store.ts',
+        find: `putEntries(batch, entries)\n    await batch.write({ sync: true })\n`,
         replace:
-          `    await batch.write({ sync: true })\n` +
+          `putEntries(batch, entries)\n    await batch.write({ sync: true })\n` +
           `    await this.#database.batch().put(...stateRecord(next)).write({ sync: true })\n`,
       },
     ],

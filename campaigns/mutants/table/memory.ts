@@ -21,8 +21,8 @@ export const MEMORY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/index/value-cache.ts',
-        find: `if (address === 0) return false\n    this.#slabs`,
-        replace: `if (address >= 0) return false\n    this.#slabs`,
+        find: `if (address === 0) return false\n    const slab`,
+        replace: `if (address >= 0) return false\n    const slab`,
       },
     ],
     caughtBy: tests('kv/index/value-cache'),
@@ -33,8 +33,68 @@ export const MEMORY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/index/value-cache.ts',
-        find: `        } else this.#cells.setCached(cell, 0)\n`,
-        replace: `        }\n`,
+        find: `if (header === 0) this.#cells.setCached(cell, 0)`,
+        replace: `if (header === 0) continue`,
+      },
+    ],
+    caughtBy: tests('kv/index/value-cache'),
+  },
+  {
+    name: 'watch-keeps-released-block',
+    mistake: 'A watch event refers to a large value in a block that a checkpoint releases',
+    edits: [
+      {
+        file: 'src/kv/rows/change.ts',
+        find: `change.isStored && fillsItsBuffer(value)`,
+        replace: `fillsItsBuffer(value)`,
+      },
+    ],
+    caughtBy: tests('kv/reused-memory'),
+  },
+  {
+    name: 'read-keeps-released-block',
+    mistake: 'A read of an older revision returns a view of a block that a checkpoint releases',
+    edits: [
+      {
+        file: 'src/kv/history/past.ts',
+        find: `shareableCopy(change.value)`,
+        replace: `change.value`,
+      },
+    ],
+    caughtBy: tests('kv/reused-memory'),
+  },
+  {
+    name: 'replaced-neighbor-cached',
+    mistake: 'A range read caches the other values in a row, even those that were replaced',
+    edits: [
+      {
+        file: 'src/kv/key-space.ts',
+        find: ` || cells.location(cell) !== at || this.isCached(cell)) continue\n        if (row.computeChecksum() === cells.checksum(cell)) this`,
+        replace: ` || this.isCached(cell)) continue\n        this`,
+      },
+    ],
+    caughtBy: tests('kv/reused-memory'),
+  },
+  {
+    name: 'shrinking-cache-keeps-addresses',
+    mistake: 'The cache gives back a slab without invalidating its keys',
+    edits: [
+      {
+        file: 'src/kv/index/value-cache.ts',
+        find: `    this.#sift(slab, () => 0)\n`,
+        replace: ``,
+      },
+    ],
+    caughtBy: tests('kv/index/value-cache'),
+  },
+  {
+    name: 'scan-evicts-hot-values',
+    mistake: 'A scan evicts values like any other read',
+    edits: [
+      {
+        file: 'src/kv/index/value-cache.ts',
+        find: `this.#evict(size, isScan)`,
+        replace: `this.#evict(size, false)`,
       },
     ],
     caughtBy: tests('kv/index/value-cache'),
@@ -50,8 +110,8 @@ export const MEMORY: readonly Mutant[] = [
       },
       {
         file: 'src/kv/key-space.ts',
-        find: `      value: Buffer.from(this.value(cell)),\n`,
-        replace: `      value: this.value(cell),\n`,
+        find: `      value: shareableCopy(this.value(cell, use)),\n`,
+        replace: `      value: this.value(cell, use),\n`,
       },
       {
         file: 'src/kv/commands.ts',

@@ -78,6 +78,8 @@ export class Process {
 class SimulatedClock implements Clock {
   /** The error of the wall clock. */
   skewMs = 0
+  /** The share of the time between pauses that counts as busy. */
+  busyShare = 0
   readonly #events: Events
   readonly #process: Process
   readonly #timers = new Set<SimulatedTimer>()
@@ -97,7 +99,8 @@ class SimulatedClock implements Clock {
 
   /** Simulated work takes no time, so a pause stands for a long turn of the event loop. */
   busyMs(): number {
-    return this.#process.pausedMs
+    const { pausedMs } = this.#process
+    return pausedMs + this.busyShare * (this.now() - pausedMs)
   }
 
   timeOfDay(): number {

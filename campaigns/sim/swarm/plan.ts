@@ -27,6 +27,7 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
   const { troubleMs = has('slow-nodes') ? 20_000 : 13_000, only } = options
   const base = planOf(seed, {
     ...options,
+    swarm: true,
     selfRepair,
     nodes: selfRepair ? replicated : options.nodes,
     troubleMs,

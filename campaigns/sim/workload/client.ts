@@ -1,3 +1,4 @@
+import { SHARED_BYTES } from '../../../src/wire/encoding/vector-writer.ts'
 import type { BalsaClient } from '../../../src/client/client.ts'
 import { Rng } from '../engine/rng.ts'
 import { Process } from '../engine/process.ts'
@@ -5,6 +6,9 @@ import type { WorldView } from '../world-view.ts'
 import { Arrivals } from './arrivals.ts'
 import { createClient } from './library.ts'
 import { sendRequest, isFast, type ClientRequest, type Condition, type Outcome } from './operation.ts'
+
+/** The share of puts with a large value, in runs that have them. */
+const LARGE_SHARE = 0.05
 
 /** How far an operation may overrun its deadline, since the library's timers are coarse. */
 const DEADLINE_SLACK_MS = 250
@@ -130,6 +134,8 @@ export class SimulatedClient {
 
   #choose(rng: Rng, value: string): ClientRequest {
     const request = this.#chooseAny(rng, value)
+    if (request.type === 'put' && this.#world.plan.hasLargeValues && rng.chance(LARGE_SHARE))
+      return { ...request, value: value.padEnd(SHARED_BYTES + rng.below(1024), ` ${value}`) }
     const mayBeFast = request.type === 'put' || request.type === 'putMany' || request.type === 'delete'
     return mayBeFast && rng.chance(FAST_SHARE) ? { ...request, fast: true } : request
   }

@@ -20,7 +20,7 @@ export const casRules: CommandRules<CasOperation> = {
     const { keys } = writes
     const cell = keys.find(key)
     if (holds(keys, expected, cell)) return writes.put(put, revision, context)
-    return { revision, succeeded: false, current: cell === 0 ? undefined : keys.entry(cell) }
+    return { revision, succeeded: false, current: cell === 0 ? undefined : keys.entry(cell, 'key') }
   },
 }
 

@@ -1,3 +1,4 @@
+import { KV_TUNING } from '../limits.ts'
 import type { KeyCells } from './key-cells.ts'
 
 const MAX_SLAB_BYTES = 2 ** 20
@@ -8,8 +9,6 @@ const MAX_VALUE_FRACTION = 1 / 16
 
 /** Borrowed slabs are allocated this many at a time, because glibc returns a block of 32 MiB to the system. */
 const EXTENT_SLABS = 32
-/** The cache borrows more only while this share of it holds current values. Otherwise it compacts a slab. */
-const MIN_LIVE_SHARE = 2 / 3
 /** The most slabs that one call of `maintain` gives back. Each takes up to a few milliseconds. */
 const RETURNED_SLABS = 4
 
@@ -68,6 +67,7 @@ interface Slab {
 export class ValueCache {
   readonly #cells: KeyCells
   readonly #slabBytes: number
+  readonly #minLiveShare: number
   /** The number of slabs that it may always have, and that number with the spare memory. */
   readonly #ownSlabs: number
   #maxSlabs: number
@@ -78,14 +78,19 @@ export class ValueCache {
   #misses = 0
 
   /** @param bytes the maximum memory to use, apart from what `maintain` lends it */
-  constructor(cells: KeyCells, bytes: number) {
+  constructor(cells: KeyCells, bytes: number, minLiveShare = KV_TUNING.minLiveCacheShare) {
+    this.#minLiveShare = minLiveShare
     this.#cells = cells
     this.#slabBytes = Math.floor(Math.min(MAX_SLAB_BYTES, bytes / MIN_SLABS) / UNIT) * UNIT
     this.#maxSlabs = this.#ownSlabs = Math.min(MAX_SLABS, this.#slabsIn(bytes))
   }
 
   get usage(): CacheUsage {
-    return { bytes: this.#slabs.length * this.#slabBytes, hits: this.#hits, misses: this.#misses }
+    const { length } = this.#slabs
+    const borrowed = Math.max(0, length - this.#ownSlabs)
+    // An extent is only freed with its last slab.
+    const allocated = length - borrowed + Math.ceil(borrowed / EXTENT_SLABS) * EXTENT_SLABS
+    return { bytes: allocated * this.#slabBytes, hits: this.#hits, misses: this.#misses }
   }
 
   /** True if a value can be added without evicting another. */
@@ -180,7 +185,7 @@ export class ValueCache {
     const slabs = this.#slabs
     if (slabs.length < this.#ownSlabs) return this.#add(new ArrayBuffer(this.#slabBytes), 0)
     const liveBytes = slabs.reduce((sum, slab) => sum + slab.liveBytes, 0)
-    if (liveBytes < MIN_LIVE_SHARE * slabs.length * this.#slabBytes) {
+    if (liveBytes < this.#minLiveShare * slabs.length * this.#slabBytes) {
       const emptiest = slabs.reduce((a, b) => (a.liveBytes < b.liveBytes ? a : b))
       this.#sift(emptiest, (header) => header)
       return emptiest

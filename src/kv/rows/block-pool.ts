@@ -1,16 +1,14 @@
+import { MIB } from '../../common/units.ts'
 import type { KvTuning } from '../limits.ts'
 
-/** Rows are written back to back into blocks of at least this many bytes. */
-const BLOCK_BYTES = 256 * 1024
-
-/** The size of a larger block is a multiple of this, so that it also suits a row of a similar size. */
-const STEP_BYTES = 64 * 1024
+/** Larger blocks grow in steps of this share of the smallest, so that they also suit a row of a similar size. */
+const STEP_SHARE = 1 / 4
 
 /** A spare block is used for a row that needs at least this share of it. */
 const MIN_USE = 3 / 4
 
 /** The spare memory that is kept while few rows are written. */
-const IDLE_BYTES = 8 * BLOCK_BYTES
+const IDLE_BYTES = 2 * MIB
 
 /** The rest is freed if no more than that was taken in this many milliseconds. */
 const IDLE_MS = 2000
@@ -36,7 +34,9 @@ export class BlockPool {
 
   /** Returns a block of at least this size, with arbitrary contents. */
   take(neededBytes: number): Buffer {
-    const size = Math.max(BLOCK_BYTES, Math.ceil(neededBytes / STEP_BYTES) * STEP_BYTES)
+    const { blockBytes } = this.#tuning
+    const stepBytes = blockBytes * STEP_SHARE
+    const size = Math.max(blockBytes, Math.ceil(neededBytes / stepBytes) * stepBytes)
     this.#takenBytes += size
     const at = this.#spare.findLastIndex(({ length }) => length >= size && length * MIN_USE <= size)
     if (at < 0) return Buffer.allocUnsafeSlow(size)

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
+import { Rng } from '../../../campaigns/sim/engine/rng.ts'
 import { KeyCells } from '../../../src/kv/index/key-cells.ts'
 import { ValueCache } from '../../../src/kv/index/value-cache.ts'
 
@@ -22,11 +23,11 @@ class Fixture {
     return cell
   }
 
-  put(name: string, length: number, fill: number): void {
+  put(name: string, length: number, fill: number, isScan = false): void {
     const cell = this.cell(name)
     this.cache.forget(cell)
     this.cells.put(cell, 1, { revision: 2, createRevision: 2, version: 1 }, length, 0)
-    this.cache.put(cell, Buffer.alloc(length, fill))
+    this.cache.put(cell, Buffer.alloc(length, fill), isScan)
   }
 
   /**
@@ -170,5 +171,70 @@ describe('the value cache', () => {
       { seed: 4, numRuns: 200 },
     )
     assert.ok(found > 3000 && missed > 1000, `${found} found, ${missed} missed`)
+  })
+})
+
+describe('a value cache with spare memory', () => {
+  const [OWN, SPARE] = [64 * KIB, 512 * KIB]
+
+  function filled(spareBytes: number, keys = 3000): Fixture {
+    const fixture = new Fixture(OWN)
+    fixture.cache.maintain(0, spareBytes)
+    for (let i = 0; i < 3000; i++) fixture.put(`${i % keys}`, 300, i)
+    return fixture
+  }
+
+  it('borrows no more than it is lent, and nothing for overwrites', () => {
+    assert.equal(filled(0).cache.usage.bytes, OWN)
+    assert.equal(filled(SPARE + 100 * KIB).cache.usage.bytes, OWN + SPARE)
+    assert.equal(filled(SPARE, 100).cache.usage.bytes, OWN)
+  })
+
+  it('gives it back on demand, and counts it until it is freed', () => {
+    const { cache } = filled(SPARE)
+    assert.equal(cache.maintain(0, 0), true)
+    assert.equal(cache.usage.bytes, OWN + SPARE)
+    while (cache.maintain(0, 0));
+    assert.equal(cache.usage.bytes, OWN)
+  })
+
+  it('gives it back when idle, but keeps the values that are being read', () => {
+    const fixture = filled(SPARE, 1500)
+    for (let now = 0; now < 90_000; now += 1000) {
+      fixture.cache.maintain(now, SPARE)
+      assert.equal(fixture.get('1499'), `300 of ${2999 % 256}`)
+    }
+    assert.equal(fixture.cache.usage.bytes, OWN)
+  })
+
+  it('lets a scan evict a value only once it has gone cold', () => {
+    const fixture = filled(SPARE, 1)
+    fixture.get('0')
+    for (const now of [0, 10_000, 30_000]) {
+      fixture.cache.maintain(now, SPARE)
+      for (let i = 0; i < 6000; i++) fixture.put(`${now} ${i}`, 300, i, true)
+      assert.equal(fixture.peek('0') !== undefined, now < 30_000)
+    }
+  })
+
+  it('never returns a wrong value while it grows, compacts and shrinks', () => {
+    const rng = Rng.of(1, 'cache')
+    const fixture = new Fixture(OWN)
+    const model = new Map<string, string>()
+    for (let round = 0; round < 60; round++) {
+      const spareBytes = rng.pick([0, SPARE / 2, SPARE, SPARE])
+      for (let i = 0; i < 1000; i++) {
+        if (i % 50 === 0) fixture.cache.maintain(round * 20_000, spareBytes)
+        const [name, length, fill] = [`${rng.below(2000)}`, 1 + rng.below(500), rng.below(256)]
+        const found = rng.chance(0.5) ? fixture.get(name) : undefined
+        if (found !== undefined) assert.equal(found, model.get(name))
+        else if (rng.chance(0.1)) fixture.remove(name)
+        else {
+          fixture.put(name, length, fill, rng.chance(0.5))
+          model.set(name, `${length} of ${fill}`)
+        }
+      }
+      assert.ok(fixture.cache.usage.bytes <= OWN + spareBytes)
+    }
   })
 })

@@ -124,11 +124,12 @@ describe('the memory limit', () => {
     assert.deepEqual([cacheBytes, maxUnwrittenBytes, responseBytes], [20 * MIB, 16 * MIB, 16 * MIB])
   })
 
-  it('can be set, and above 4 GiB affects only the number of watches', () => {
+  it('can be set, and above 4 GiB affects only the number of watches and the borrowed cache', () => {
     const { config } = resolveConfig({ memoryBytes: 256 * MIB, flags: { memory: '4GiB' } })
     const unlimited = resolveConfig({}).config
-    const { memorySource, ...rest } = config
+    const { memorySource, borrowedCacheBytes, ...rest } = config
     assert.deepEqual({ ...rest, memory: Infinity, maxWatches: unlimited.maxWatches }, unlimited)
     assert.equal(memorySource, '--memory')
+    assert.equal(borrowedCacheBytes, 512 * MIB)
   })
 })
