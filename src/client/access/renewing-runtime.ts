@@ -1,5 +1,6 @@
 import { queueMicrotask, waitAtMost } from '../../common/clock.ts'
 import { AbortedError, UnavailableError } from '../../common/errors.ts'
+import { sendParts } from '../../rpc/message-framing.ts'
 import type { MessageListener, MessageStream, StreamStatus } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
 import { listenForAbort } from '../calls/abort-signals.ts'
@@ -125,6 +126,10 @@ class RenewingStream implements MessageStream {
 
   send(message: Uint8Array): void {
     this.#do((stream) => stream.send(message))
+  }
+
+  sendParts(parts: readonly Uint8Array[]): void {
+    this.#do((stream) => sendParts(stream, parts))
   }
 
   flush(): void {

@@ -1,4 +1,5 @@
 import type { Clock } from '../../common/clock.ts'
+import { sendParts } from '../../rpc/message-framing.ts'
 import type { MessageListener, MessageStream } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
 import type { Connector, Runtime } from '../network/runtime.ts'
@@ -73,6 +74,10 @@ class VerifiedStream implements MessageStream {
 
   send(message: Uint8Array): void {
     this.#do((stream) => stream.send(message))
+  }
+
+  sendParts(parts: readonly Uint8Array[]): void {
+    this.#do((stream) => sendParts(stream, parts))
   }
 
   flush(): void {
