@@ -164,7 +164,13 @@ describe('a put with one condition', () => {
         { ttlMs: 1000 },
       ])
       const then: Step[] = [
-        { type: 'put', key: bytes(rng.pick([key, 'other'])), value: bytes(`${i}`), ...options },
+        {
+          type: 'put',
+          key: bytes(rng.pick([key, 'other'])),
+          value: bytes(`${i}`),
+          previous: false,
+          ...options,
+        },
       ]
       const maxBytes = rng.pick([15, 16, 1000])
       assert.deepEqual(

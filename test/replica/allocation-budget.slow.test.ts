@@ -32,7 +32,7 @@ const BUDGETS = {
   'cold list': { etcd: [2.6, 2.6, 2.5], balsa: [3.1, 2.9, 2.9], library: [2.6, 2.6, 2.6] },
   'warm list': { etcd: [1.6, 1.6, 2.5], balsa: [2.1, 1.9, 2.9], library: [2.6, 2.6, 2.6] },
   get: { etcd: [2.6, 1.5, 2.5], balsa: [2.5, 1.5, 2.5], library: [2.5, 2.6, 2.6] },
-  'put with previous': { etcd: [19.8, 14.8, 16.1], balsa: [27.8, 23.8, 24.1], library: [5.5, 4.5, 4.6] },
+  'put with previous': { etcd: [19.8, 14.8, 16.1], balsa: [27.8, 19.0, 19.3], library: [5.5, 4.5, 4.6] },
   'watched update': { etcd: [17.8, 11.9, 12.1], balsa: [17.8, 12.0, 12.1], library: [7.5, 6.8, 6.8] },
   'watched update at a follower': {
     etcd: [20.9, 14.0, 14.2],

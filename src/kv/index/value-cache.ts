@@ -151,8 +151,8 @@ export class ValueCache {
   }
 
   /**
-   * Call several times per second. Gives back a little of the borrowed memory if it is needed or unused, and returns
-   * true if more is needed.
+   * Call about once per second. Gives back a little of the borrowed memory if it is needed or unused, and returns
+   * true if there may be more to give back.
    *
    * @param spareBytes how much the cache may borrow from now on
    */
@@ -163,10 +163,10 @@ export class ValueCache {
     this.#maxSlabs = Math.min(MAX_SLABS, this.#ownSlabs + extents * EXTENT_SLABS)
     for (let count = 0; count < RETURNED_SLABS && slabs.length > this.#ownSlabs; count++) {
       const coldest = slabs.reduce((a, b) => (a.usedIn < b.usedIn ? a : b))
-      if (slabs.length <= this.#maxSlabs && this.#period - coldest.usedIn < IDLE_PERIODS) break
+      if (slabs.length <= this.#maxSlabs && this.#period - coldest.usedIn < IDLE_PERIODS) return false
       this.#remove(coldest)
     }
-    return slabs.length > this.#maxSlabs
+    return slabs.length > this.#ownSlabs
   }
 
   #slabsIn(bytes: number): number {

@@ -53,7 +53,7 @@ export class BlockPool {
     this.#shrink(this.#tuning.spareRowBytes)
   }
 
-  /** Call several times per second. */
+  /** Call about once per second. */
   maintain(nowMs: number): void {
     if (nowMs - this.#countedFrom < IDLE_MS) return
     if (this.#takenBytes <= IDLE_BYTES) this.#shrink(IDLE_BYTES)

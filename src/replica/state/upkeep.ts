@@ -9,8 +9,8 @@ import type { CurrentState } from './current-state.ts'
 /** The pause between cleanup steps on a quiet node. With steps only at heartbeats, a large store would need hours. */
 const CLEANUP_PAUSE_MS = 3
 
-/** The minimum interval at which the cache is resized, in milliseconds. */
-const MEMORY_INTERVAL_MS = 50
+/** The interval at which the cache is resized, unless it is shrinking, in milliseconds. */
+const MEMORY_INTERVAL_MS = 1000
 
 export interface UpkeepDeps {
   readonly driver: Pick<Driver, 'compact' | 'fail' | 'isQuiet' | 'isStopped'>
@@ -50,21 +50,21 @@ export function startUpkeep(
       .then(() => driver.isStopped || trimmer.trim((upTo) => driver.compact(upTo)))
       .catch((error: unknown) => driver.fail(error))
   }
-  let maintainedAt = -Infinity
+  let maintainAt = -Infinity
   const maintainMemory = (): void => {
     // A snapshot is being installed, whose index may need all of the memory.
     if (checkpointer.isPaused) return
     const { machine } = state
-    maintainedAt = clock.now()
+    const now = clock.now()
     const spareBytes = Math.min(borrowedCacheBytes, lendableBytes(memory, machine.indexUsage.totalBytes))
-    machine.maintainMemory(maintainedAt, spareBytes)
+    if (!machine.maintainMemory(now, spareBytes)) maintainAt = now + MEMORY_INTERVAL_MS
   }
   events.advanced.subscribe(() => {
     if (checkpointer.isOverdue) writeIfDue()
   })
   events.ticked.subscribe(() => {
     writeIfDue()
-    if (clock.now() - maintainedAt >= MEMORY_INTERVAL_MS) maintainMemory()
+    if (clock.now() >= maintainAt) maintainMemory()
     if (checkpointer.needsCleanup && driver.isQuiet) cleanupTimer ??= clock.after(CLEANUP_PAUSE_MS, cleanUp)
   })
 }

@@ -50,9 +50,7 @@ export function encodeSizedCommand(write: Command, size: number): Uint8Array {
 }
 
 /** The length of the result of `encodeCommand`. */
-export function commandSize(write: Command): number {
-  return command.sizeOf(write)
-}
+export const commandSize: (write: Command) => number = command.sizeOf
 
 /**
  * Decodes a write. Keys and values are views of `bytes`, so keeping one of them keeps all of `bytes` in memory.

@@ -79,8 +79,8 @@ function writeMessage(writer: Writer, message: Message): void {
     case 'appendReply':
       writer.optionalBool(1, message.success)
       writer.optionalUint(2, message.matchIndex)
-      writer.optionalUint(3, message.conflictIndex)
-      writer.optionalUint(4, message.conflictTerm)
+      if (message.conflictIndex !== 0) writer.uint(3, message.conflictIndex)
+      if (message.conflictTerm !== 0) writer.uint(4, message.conflictTerm)
       break
     case 'heartbeat':
       writer.optionalUint(1, message.leaderCommit)
@@ -148,7 +148,7 @@ export function decodePeerFrame(bytes: Uint8Array, sender = '', receiver = ''): 
   let logBatch = 0
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x12) {
-      assertRoom(messages.length, 'messages')
+      if (messages.length > 0) assertRoom(messages.length, 'messages')
       messages.push(readMessage(reader.nested(), sender, receiver))
     } else if (tag === 0x18) logBatch = reader.uint()
     else if (tag === 0x0a) {
