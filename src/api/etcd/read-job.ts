@@ -39,6 +39,23 @@ export async function* drain(parts: Part[]): AsyncGenerator<Uint8Array> {
   }
 }
 
+/** Like `drain`, but in groups of `SLICE_BYTES`, because each takes at least one write to the socket. */
+async function* slicesOf(parts: Part[]): AsyncGenerator<Uint8Array[]> {
+  let slice: Uint8Array[] = []
+  let room = SLICE_BYTES
+  for await (let bytes of drain(parts)) {
+    while (bytes.length > room) {
+      yield [...slice, bytes.subarray(0, room)]
+      bytes = bytes.subarray(room)
+      slice = []
+      room = SLICE_BYTES
+    }
+    slice.push(bytes)
+    room -= bytes.length
+  }
+  yield slice
+}
+
 /** A response that is built by a job and sent at the client's pace. */
 export class PacedResponse {
   readonly build: (job: ReadJob) => Promise<Part[]>
@@ -64,11 +81,12 @@ export class PacedResponse {
       if (length > MAX_MESSAGE_BYTES) throw errors.responseTooLarge
       if (length > budget.smallBytes && job.isLarge && call.respondInSlices !== undefined) {
         const body = call.respondInSlices(length)
-        for await (const bytes of drain(parts))
-          for (let at = 0; at < bytes.length; at += SLICE_BYTES) {
-            await job.awaitClient(body.write(bytes.subarray(at, at + SLICE_BYTES)))
-            await job.pause()
-          }
+        for await (const slice of slicesOf(parts)) {
+          let drained: Promise<void> | undefined
+          for (const bytes of slice) drained = body.write(bytes)
+          await job.awaitClient(drained)
+          await job.pause()
+        }
         return body.end()
       }
       if (parts.every((part) => part instanceof Uint8Array)) return call.respond(parts)

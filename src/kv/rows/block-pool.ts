@@ -11,7 +11,7 @@ const MIN_USE = 3 / 4
 const IDLE_BYTES = 2 * MIB
 
 /** The rest is freed if no more than that was taken in this many milliseconds. */
-const IDLE_MS = 2000
+const IDLE_MS = 10_000
 
 const POISON = 0xdb
 

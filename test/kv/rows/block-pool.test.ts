@@ -18,10 +18,10 @@ describe('the block pool', () => {
   it('keeps up to its limit while busy, and little when idle', () => {
     const pool = new BlockPool({ ...KV_TUNING, spareRowBytes: 6 * MIB })
     for (const block of Array.from({ length: 10 }, () => pool.take(MIB))) pool.release(block)
-    pool.maintain(2000)
-    pool.maintain(3999)
+    pool.maintain(10_000)
+    pool.maintain(19_999)
     assert.equal(pool.spareBytes, 6 * MIB)
-    pool.maintain(4000)
+    pool.maintain(20_000)
     assert.equal(pool.spareBytes, 2 * MIB)
   })
 })
