@@ -58,19 +58,19 @@ export const MEMORY: readonly Mutant[] = [
       {
         file: 'src/kv/history/past.ts',
         find: `shareableCopy(change.value)`,
-        replace: `change.value`,
+        replace: `change.value.length > 0 ? change.value : shareableCopy(change.value)`,
       },
     ],
     caughtBy: tests('kv/reused-memory'),
   },
   {
     name: 'replaced-neighbor-cached',
-    mistake: 'A range read caches the other values in a row, even those that were replaced',
+    mistake: 'A read caches the other values in a row, even those that were replaced',
     edits: [
       {
         file: 'src/kv/key-space.ts',
         find: ` || cells.location(cell) !== at || this.isCached(cell)) continue\n        if (row.computeChecksum() === cells.checksum(cell)) this`,
-        replace: ` || this.isCached(cell)) continue\n        this`,
+        replace: ` || cells.cached(cell) !== 0) continue\n        this`,
       },
     ],
     caughtBy: tests('kv/reused-memory'),
@@ -94,7 +94,7 @@ export const MEMORY: readonly Mutant[] = [
       {
         file: 'src/kv/index/value-cache.ts',
         find: `this.#evict(size, isScan)`,
-        replace: `this.#evict(size, false)`,
+        replace: `this.#evict(size, isScan && size < 0)`,
       },
     ],
     caughtBy: tests('kv/index/value-cache'),
@@ -111,7 +111,7 @@ export const MEMORY: readonly Mutant[] = [
       {
         file: 'src/kv/key-space.ts',
         find: `      value: shareableCopy(this.value(cell, use)),\n`,
-        replace: `      value: this.value(cell, use),\n`,
+        replace: `      value: cell > 0 ? this.value(cell, use) : shareableCopy(NO_VALUE),\n`,
       },
       {
         file: 'src/kv/commands.ts',
