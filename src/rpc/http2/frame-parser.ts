@@ -14,7 +14,7 @@ import { HeaderDecoder } from './hpack.ts'
 
 /** Receives well-formed frames. Bytes are valid only during the call. */
 export interface FrameHandler {
-  /** @param length the payload length including padding, in bytes */
+  /** @param length the payload length including padding, in bytes; 0 for all pieces of a frame but the first */
   data(stream: number, bytes: Buffer, from: number, to: number, length: number, ended: boolean): void
   /** @param isMalformed true if the frame makes the stream depend on itself, which is an error */
   headers(stream: number, headers: Headers, ended: boolean, isMalformed: boolean): void
@@ -60,6 +60,7 @@ export class FrameParser {
     bytes: Buffer,
     from: number,
     to: number,
+    length = to - from,
   ): void => {
     if (!this.#hasSettings) {
       if (type !== FrameType.Settings || has(flags, Flag.Ack))
@@ -71,7 +72,7 @@ export class FrameParser {
     }
     switch (type) {
       case FrameType.Data:
-        return this.#data(flags, id, bytes, from, to)
+        return this.#data(flags, id, bytes, from, to, length)
       case FrameType.Headers:
         return this.#headers(flags, id, bytes, from, to)
       case FrameType.Continuation:
@@ -110,12 +111,12 @@ export class FrameParser {
     this.#flood.add()
   }
 
-  #data(flags: number, id: number, bytes: Buffer, from: number, to: number): void {
+  #data(flags: number, id: number, bytes: Buffer, from: number, to: number, length: number): void {
     assertStream('DATA', id)
     const ended = has(flags, Flag.EndStream)
     const [first, last] = has(flags, Flag.Padded) ? unpadded(bytes, from, to) : [from, to]
     if (first === last && !ended) this.#flood.add()
-    this.#handler.data(id, bytes, first, last, to - from, ended)
+    this.#handler.data(id, bytes, first, last, length, ended)
   }
 
   #headers(flags: number, id: number, bytes: Buffer, from: number, to: number): void {
@@ -219,6 +220,7 @@ type FrameCallback = (
   bytes: Buffer,
   from: number,
   to: number,
+  length?: number,
 ) => void
 
 /**
@@ -290,11 +292,14 @@ export class FrameReader {
   #emitPiece(chunk: Buffer, from: number): number {
     const head = this.#head
     const to = Math.min(chunk.length, from + this.#missingBytes)
+    // The first piece counts for the whole frame, so that flow control does not depend on where it was cut.
+    const length = this.#missingBytes === lengthOf(head, 0) ? this.#missingBytes : 0
     this.#missingBytes -= to - from
-    if (this.#missingBytes === 0) {
-      this.#headBytes = 0
-      this.#emit(head, 0, chunk, from, to)
-    } else if (to > from) this.#onFrame(FrameType.Data, 0, head.readUInt32BE(5) & 0x7fffffff, chunk, from, to)
+    const isLast = this.#missingBytes === 0
+    if (isLast) this.#headBytes = 0
+    const stream = head.readUInt32BE(5) & 0x7fffffff
+    if (isLast || to > from)
+      this.#onFrame(FrameType.Data, isLast ? head[4]! : 0, stream, chunk, from, to, length)
     return to
   }
 

@@ -3,7 +3,8 @@ import { checkConversation } from '../../../campaigns/http2/replay.ts'
 
 describe('an HTTP/2 connection', () => {
   it('parses the same however its bytes are split, and responds to any input', async () => {
-    for (let seed = 0; seed < 60; seed++) {
+    // In the last one, a frame that exceeds its window arrives in pieces.
+    for (const seed of [...Array(60).keys(), 1209]) {
       try {
         await checkConversation(seed)
       } catch (error) {
