@@ -61,7 +61,7 @@ export function decodeCommand(bytes: Uint8Array): Command {
   return command.decode(bytes)
 }
 
-/** What a node adds to a client's command. */
+/** The fields that a node adds to a client's command. */
 export interface CommandAdditions {
   readonly user?: string | undefined
   readonly address?: string | undefined
