@@ -235,7 +235,11 @@ export const SETTINGS = Object.freeze({
     [0, 1024 * GIB],
     'Log kept on disk before the last checkpoint. A follower further behind gets a snapshot.',
   ),
-  cacheBytes: bytes(32 * MIB, [0, 32 * GIB], 'Size of the value cache.'),
+  cacheBytes: bytes(
+    32 * MIB,
+    [0, 32 * GIB],
+    'Size of the value cache. By default, it also borrows spare memory; a size that you set is never exceeded.',
+  ),
   maxConnections: count(
     10_000,
     1_000_000,

@@ -12,7 +12,7 @@ import {
   MEMORY_ROLES,
   type MemoryRole,
 } from '../../src/config/memory-buffers.ts'
-import { indexBudgetsFor } from '../../src/config/memory.ts'
+import { indexBudgetsFor, lendableBytes } from '../../src/config/memory.ts'
 import { MAX_BYTES as MAX_FAST_WRITE_BYTES } from '../../src/replica/writes/nilext/held-writes.ts'
 import { MAX_HELD_FACTOR, READER_ALLOWANCE_BYTES } from '../../src/rpc/backlog.ts'
 import { CONNECTION_LIMITS } from '../../src/rpc/http2/limits.ts'
@@ -90,12 +90,14 @@ describe('the manual', () => {
   }
 
   it('lists every buffer', () => {
-    const rows = ROWS.map(([name, { divisor, holds, maxBytes, minimum, part, whenFull }]) => [
+    const config = configOf(256)
+    const spareBytes = lendableBytes(config.memory, 0)
+    const rows = ROWS.map(([name, { copies, divisor, holds, maxBytes, minimum, part, whenFull }]) => [
       holds,
       divisor === 'fixed' ? divisor : `1/${divisor}`,
       minimum === 'none' ? '' : minimum,
       maxBytes === Infinity ? '' : size(maxBytes),
-      size(bufferBytes(name, configOf(256))),
+      size(Math.min(bufferBytes(name, config), copies === 'borrowed' ? spareBytes : Infinity)),
       part,
       whenFull,
     ])
