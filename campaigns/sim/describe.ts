@@ -123,8 +123,10 @@ export function describeRequest(request: ClientRequest): string {
       return `cas ${request.key} ${JSON.stringify(request.expected)} ${request.value}`
     case 'compact':
       return `compact to ${request.revision}`
-    case 'transaction':
-      return `if ${request.key} ${JSON.stringify(request.expected)}: put ${request.key} ${request.value}, delete ${request.prefix}*`
+    case 'transaction': {
+      const put = `if ${request.key} ${JSON.stringify(request.expected)}: put ${request.key} ${request.value}`
+      return request.prefix === undefined ? put : `${put}, delete ${request.prefix}*`
+    }
     case 'scan':
       if (request.pageSize === Infinity) return `range ${JSON.stringify(request.prefix)}`
       return `scan ${JSON.stringify(request.prefix)} in pages of ${request.pageSize}`

@@ -325,7 +325,7 @@ export class Ledger {
     const operation = this.#writes[revision]!
     if (operation !== RECOVERED && operation.type !== request.type)
       return `revision ${revision} is a ${operation.type}`
-    if (request.type === 'transaction') {
+    if (request.type === 'transaction' && request.prefix !== undefined) {
       const deleted = this.#deletedAt(request.prefix, revision)
       const { deleted: reported = [], keys: remaining = [] } = response
       if (remaining.length > 0 || reported.join() !== deleted.join())

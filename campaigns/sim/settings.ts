@@ -21,6 +21,8 @@ export interface Settings {
   readonly cacheBytes: number
   /** Some values are so large that messages share them instead of copying them. Default: false. */
   readonly hasLargeValues?: boolean
+  /** True if some transactions have one comparison and one put, like those of Kubernetes. */
+  readonly hasGuardedPuts?: boolean
   /** The share of the time for which the nodes report a busy event loop, which makes small batches wait. Default: 0. */
   readonly busyShare?: number
   readonly limits: KvLimits

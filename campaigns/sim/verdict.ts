@@ -75,9 +75,10 @@ function partsOf(
       ]
     case 'transaction': {
       const comparison = partsOf({ ...request, type: 'cas' }, response, keys)
-      if (response?.succeeded === false) return comparison
+      const { prefix } = request
+      if (response?.succeeded === false || prefix === undefined) return comparison
       const deletions = keys
-        .filter((key) => key.startsWith(request.prefix))
+        .filter((key) => key.startsWith(prefix))
         .map((key): Part => [
           key,
           { op: 'delete' },

@@ -1,10 +1,16 @@
-import { tests, type Mutant } from '../mutant.ts'
+import { simulation, tests, type Mutant } from '../mutant.ts'
 
 const MODEL = tests('kv/transaction-model')
 const RESPONSES = tests('kv/transactions')
 
 /** Bugs in transactions and range reads. */
 export const TRANSACTIONS: readonly Mutant[] = [
+  {
+    name: 'guarded-put-ignores-condition',
+    mistake: 'A transaction with one comparison and one put always succeeds',
+    edits: [{ file: 'src/kv/transactions.ts', find: ` || !holdsForKey(keys, condition))`, replace: `)` }],
+    caughtBy: simulation(3, 50),
+  },
   {
     name: 'revision-of-nothing',
     mistake: 'A transaction that wrote nothing uses up a revision',

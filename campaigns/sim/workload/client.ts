@@ -157,6 +157,8 @@ export class SimulatedClient {
       }
     }
     if (roll < 45) return { type: 'delete', key }
+    if (roll < 53 && this.#world.plan.hasGuardedPuts)
+      return { type: 'transaction', key, expected: this.#condition(rng, key), value }
     if (roll < 60) return { type: 'cas', key, expected: this.#condition(rng, key), value }
     if (roll < 64) {
       // All of a worker's keys, or some of them.

@@ -37,7 +37,8 @@ export type ClientRequest =
       readonly key: string
       readonly expected: Condition
       readonly value: string
-      readonly prefix: string
+      /** Without it, the put is the only step. */
+      readonly prefix?: string
     }
   /** Reads all keys with a prefix, in small pages. */
   | {
@@ -144,7 +145,10 @@ async function responseOf(client: BalsaClient, request: ClientRequest): Promise<
       const { key, expected, value, prefix } = request
       const { revision, succeeded, results } = await client.transaction({
         if: ['absent' in expected ? { key, exists: false } : { key, ...expected }],
-        then: [{ put: key, value }, { delete: { prefix }, previous: true }, { scan: { prefix } }],
+        then:
+          prefix === undefined
+            ? [{ put: key, value }]
+            : [{ put: key, value }, { delete: { prefix }, previous: true }, { scan: { prefix } }],
         else: [{ get: key }],
       })
       const [first, deletion, after] = results as [
@@ -153,6 +157,7 @@ async function responseOf(client: BalsaClient, request: ClientRequest): Promise<
         { entries: Entry[] },
       ]
       if (!succeeded) return { revision, succeeded, current: toObserved(first.entry) }
+      if (prefix === undefined) return { revision, succeeded }
       return {
         revision,
         succeeded,

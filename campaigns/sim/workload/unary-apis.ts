@@ -140,17 +140,19 @@ export function forEtcd(op: ClientRequest): Translation {
       }))
     case 'transaction': {
       const key = bytes(op.key)
+      const put = { request_put: { key, value: bytes(op.value) } }
+      const range = op.prefix === undefined ? undefined : rangeOf(op.prefix)
       const request = {
         compare: [{ key, ...comparisonOf(op.expected) }],
-        success: [
-          { request_put: { key, value: bytes(op.value) } },
-          { request_delete_range: { ...rangeOf(op.prefix), prev_kv: true } },
-          { request_range: rangeOf(op.prefix) },
-        ],
+        success:
+          range === undefined
+            ? [put]
+            : [put, { request_delete_range: { ...range, prev_kv: true } }, { request_range: range }],
         failure: [{ request_range: { key } }],
       }
       return etcd('Txn', request, ({ succeeded, responses: [first, deletion, after] }) => {
         if (!succeeded) return { succeeded, current: etcdToObserved(first!.response_range.kvs[0]) }
+        if (range === undefined) return { succeeded }
         const deleted = namesOf(deletion!.response_delete_range.prev_kvs)
         return { succeeded, deleted, keys: namesOf(after!.response_range.kvs) }
       })

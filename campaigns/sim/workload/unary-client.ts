@@ -140,6 +140,8 @@ export class UnaryClient {
     if (roll < 36) return { type: 'delete', key }
     if (roll < 50) {
       if (!isEtcd) return { type: 'putMany', puts: keys.map((each, i) => [each, `${value}/${i}`]) }
+      if (roll < 43 && plan.hasGuardedPuts)
+        return { type: 'transaction', key, expected: this.#condition(rng, key), value }
       const prefix = `passing c${1 + rng.below(plan.clients)}.0-${1 + rng.below(9)}`
       return { type: 'transaction', key, expected: this.#condition(rng, key), value, prefix }
     }
