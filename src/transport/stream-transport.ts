@@ -146,6 +146,12 @@ export class StreamTransport implements Transport {
       this.#dialers.delete(id)
     }
     for (const id of left) this.#scheduleDisconnect(id)
+    // The new configuration may admit a peer that was refused.
+    for (const id of peers.keys()) {
+      if (this.#peers.isOpen(id) || moved.includes(id)) continue
+      if (shouldDial(this.#self.id, id)) this.#dialers.get(id)?.wake()
+      else this.#dial(this.#peers, id)
+    }
     for (const id of moved) {
       this.#peers.disconnect(id)
       this.#connect(this.#peers, id)
