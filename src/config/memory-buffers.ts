@@ -109,7 +109,7 @@ export const BUFFERS = {
     whenFull: 'The peer is reconnected.',
   },
   entriesInFlight: {
-    holds: 'entries in flight, per follower',
+    holds: 'entries or snapshot chunks in flight, per follower',
     divisor: 128,
     minimum: 'none',
     maxBytes: 8 * MIB,

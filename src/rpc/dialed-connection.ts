@@ -16,6 +16,8 @@ export interface DialOptions {
   readonly maxMessageBytes?: number
   /** Flow-control window: how many unread bytes the peer may send. Default: 64 KiB. */
   readonly windowBytes?: number
+  /** @internal See `ConnectionOptions`. A paused stream may buffer this much. */
+  readonly maxWindowBytes?: number | undefined
   /** Pings an idle peer, and closes the connection if nothing arrives in time. Default: no pings. */
   readonly keepalive?: KeepaliveOptions | undefined
   /** If true, the connection does not keep the process running. */
@@ -55,7 +57,8 @@ export class DialedConnection implements ConnectionListener, Pingable {
   constructor(address: string, options: DialOptions) {
     this.#address = address
     this.#options = options
-    this.#connection = Connection.dial(this, { windowBytes: options.windowBytes })
+    const { windowBytes, maxWindowBytes } = options
+    this.#connection = Connection.dial(this, { windowBytes, maxWindowBytes })
     const { host, port } = splitAddress(address)
     const listener: HostListener = {
       connected: (socket, ip) => {

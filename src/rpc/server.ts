@@ -61,6 +61,8 @@ export interface ServerOptions {
    * links.
    */
   readonly windowBytes: number
+  /** By path, the streams whose connection may have a wider window. See `ConnectionOptions.maxWindowBytes`. */
+  readonly maxWindowBytes?: ReadonlyMap<string, number>
   readonly connections: OpenConnections
   /** Tracks unread responses, if several of a node's servers share one total. */
   readonly backlog?: NodeBacklog
@@ -401,6 +403,8 @@ class ClientConnection implements AcceptedConnection {
       return new AcceptedCall(stream, headers.memo as UnaryContext)
     }
     if (path === this.#options.keepalive?.exceptPath) this.#keepalive?.stop()
+    const { window } = this.#connection
+    window.maxBytes = this.#options.maxWindowBytes?.get(path) ?? window.maxBytes
     return this.#acceptStream(stream, path, headers, timeoutMs)
   }
 

@@ -212,6 +212,7 @@ function wireReplica(config: NodeConfig, loaded: LoadedReplica, env: Environment
     logger,
     dial: env.dial,
     maxUnsentBytes: bufferBytes('peerStream', config),
+    maxInFlightBytes: bufferBytes('entriesInFlight', config),
     peers: loaded.members.others,
     settings: config.peers,
     clock: mainClock,

@@ -11,7 +11,7 @@ import { OpenConnections, type ConnectionRules } from '../rpc/open-connections.t
 import { Server } from '../rpc/server.ts'
 import type { Scheduler } from '../common/scheduler.ts'
 import type { PeerGuard } from './peer-guard.ts'
-import { PEER_WINDOW_BYTES, peerKeepalive } from '../transport/dialing.ts'
+import { PEER_WINDOW_BYTES, peerKeepalive, MAX_PEER_WINDOW_BYTES } from '../transport/dialing.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
 import { statusMethod } from '../wire/services.ts'
 import { NodeCertificates } from './certificates.ts'
@@ -135,6 +135,7 @@ export function newPeerPort(
     maxMessageBytes: MAX_MESSAGE_BYTES,
     refusalOf: (headers, connection) => peerGuard.refusalOf(headers, connection),
     windowBytes: PEER_WINDOW_BYTES,
+    maxWindowBytes: MAX_PEER_WINDOW_BYTES,
     keepalive: peerKeepalive(electionMs, clock),
     tls: certificates.nodes?.acceptor,
   })

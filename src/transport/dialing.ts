@@ -7,15 +7,23 @@ import type { KeepaliveOptions } from '../rpc/keepalive.ts'
 import type { Dial } from '../rpc/message-stream.ts'
 import type { DialTls } from '../rpc/tls/dialer.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
-import { connectMethod, pingMethod } from '../wire/services.ts'
+import { connectMethod, pingMethod, snapshotMethod } from '../wire/services.ts'
 import { NODE_HEADER, nodeHeaderOf } from './hello.ts'
 import type { PeerIdentity } from './transport.ts'
 
 /**
  * The number of bytes that a node may send before its peer has read them. HTTP/2's default of 64 KiB would be slow on
- * high-latency links, and much more than this would not fit in the OS buffers.
+ * high-latency links, and much more than this would delay heartbeats on slow ones.
  */
 export const PEER_WINDOW_BYTES = 1024 * 1024
+
+/**
+ * How far the window may grow for entries and snapshots. These streams are never paused, and their senders limit what
+ * is in flight, so that takes no further memory.
+ */
+export const MAX_PEER_WINDOW_BYTES: ReadonlyMap<string, number> = new Map(
+  [connectMethod, snapshotMethod].map(({ path }) => [path, 8 * 1024 * 1024]),
+)
 
 /**
  * Keepalive options for peer connections. Both ends send pings, so they detect a dead connection within 1.5 election
@@ -57,7 +65,13 @@ export function dialPeers(options: DialOptions): PeerDial {
   const dial: Dial = (address, path, listener) => {
     const keepalive = path === options.keepalive?.exceptPath ? undefined : options.keepalive
     const checksIdentity = path === connectMethod.path
-    return new DialedStream(address, path, { ...options, keepalive, checksIdentity }, listener)
+    const maxWindowBytes = MAX_PEER_WINDOW_BYTES.get(path)
+    return new DialedStream(
+      address,
+      path,
+      { ...options, keepalive, checksIdentity, maxWindowBytes },
+      listener,
+    )
   }
   return Object.assign(dial, { hints: options.hosts?.hints })
 }

@@ -17,6 +17,7 @@ import {
   TransferError,
   type SnapshotSink,
   type Refusal,
+  MAX_CHUNKS_IN_FLIGHT,
 } from './transport.ts'
 import { snapshotMethod } from '../wire/services.ts'
 import {
@@ -25,7 +26,10 @@ import {
   type SnapshotFrame,
   type SnapshotProgress,
   type SnapshotOffer,
+  encodeChunkFrame,
 } from '../wire/peers/snapshot-frame.ts'
+import { FlowWindow } from '../rpc/flow-window.ts'
+import { sendParts } from '../rpc/message-framing.ts'
 
 export interface SnapshotStreamsOptions {
   readonly self: LocalIdentity
@@ -41,6 +45,8 @@ export interface SnapshotStreamsOptions {
   readonly backoffMs: number
   /** A transfer is aborted after this many milliseconds without progress. */
   readonly stallMs: number
+  /** The memory for one transfer's unacknowledged chunks. */
+  readonly maxInFlightBytes: number
 }
 
 /** The incoming and outgoing snapshot connections. They close with the transport. */
@@ -51,6 +57,10 @@ export class SnapshotStreams {
 
   constructor(options: SnapshotStreamsOptions) {
     this.#options = options
+  }
+
+  get unsentBytes(): number {
+    return [...this.#senders].reduce((sum, sender) => sum + sender.unsentBytes, 0)
   }
 
   send(to: NodeId, source: SnapshotSource): SnapshotTransfer {
@@ -77,8 +87,12 @@ export class SnapshotStreams {
   }
 }
 
-/** The maximum number of unacknowledged bytes. Limits the sender to the receiver's pace. */
-const WINDOW_BYTES = 1024 * 1024
+/**
+ * The bounds of the window of unacknowledged bytes, which limits the sender to the receiver's pace. With one more chunk,
+ * it stays below the `MAX_QUEUE_BYTES` of every release.
+ */
+const MIN_WINDOW_BYTES = 1024 * 1024
+const MAX_WINDOW_BYTES = 6 * 1024 * 1024
 
 /** The peer that receives a snapshot. */
 interface Receiver {
@@ -114,6 +128,10 @@ class SnapshotSender implements SnapshotTransfer {
     })
     this.#resetStallTimer()
     this.#connect()
+  }
+
+  get unsentBytes(): number {
+    return this.#attempt?.unsentBytes ?? 0
   }
 
   cancel(): void {
@@ -174,10 +192,11 @@ class Attempt implements MessageListener {
   readonly #stream: MessageStream
   readonly #handshakeTimer: Timer
   #stage: 'greeting' | 'admitting' | 'offered' | 'sending' | 'over' = 'greeting'
-  /** The sizes of the unacknowledged chunks, in bytes. */
-  readonly #unacknowledged: number[] = []
+  readonly #window: FlowWindow
+  readonly #unacknowledged: { readonly bytes: number; readonly sentAt: number }[] = []
   #unacknowledgedBytes = 0
   #acknowledged = 0
+  readonly #dialedAt: number
   /** Resumes the sender when there is room in the window. */
   #onWindowOpen: (() => void) | undefined
 
@@ -187,9 +206,15 @@ class Attempt implements MessageListener {
     this.#to = to
     this.#source = source
     this.#events = events
+    this.#window = new FlowWindow(MIN_WINDOW_BYTES, Math.min(MAX_WINDOW_BYTES, options.maxInFlightBytes))
+    this.#dialedAt = clock.now()
     this.#stream = dial(to.address, snapshotMethod.path, this)
     this.#handshakeTimer = clock.after(handshakeMs, () => this.#fail())
     this.#write({ type: 'hello', hello: helloTo(self, to.id, handler.greeting()) })
+  }
+
+  get unsentBytes(): number {
+    return this.#stream.unsentBytes
   }
 
   message(bytes: Uint8Array): void {
@@ -228,7 +253,8 @@ class Attempt implements MessageListener {
   }
 
   #onHello({ hello }: Extract<SnapshotFrame, { type: 'hello' }>): void {
-    const { self, handler } = this.#options
+    const { self, clock, handler } = this.#options
+    this.#window.recordRoundTrip(clock.now() - this.#dialedAt)
     const mismatch = findMismatch(
       self,
       hello,
@@ -266,8 +292,12 @@ class Attempt implements MessageListener {
 
   #progress(progress: SnapshotProgress): void {
     if (this.#endIfFinal(progress)) return
-    for (; this.#acknowledged < progress.chunks; this.#acknowledged++) {
-      this.#unacknowledgedBytes -= this.#unacknowledged.shift() ?? 0
+    const now = this.#options.clock.now()
+    for (const { bytes, sentAt } of this.#unacknowledged.splice(0, progress.chunks - this.#acknowledged)) {
+      this.#acknowledged++
+      this.#unacknowledgedBytes -= bytes
+      this.#window.recordRoundTrip(now - sentAt)
+      this.#window.recordDelivery(bytes, now)
     }
     this.#events.progressed(progress.chunks)
     this.#onWindowOpen?.()
@@ -288,20 +318,23 @@ class Attempt implements MessageListener {
     }
     for await (const { bytes, last } of chunks) {
       if (this.#stage === 'over') return
-      this.#unacknowledged.push(bytes.length)
+      this.#unacknowledged.push({ bytes: bytes.length, sentAt: this.#options.clock.now() })
       this.#unacknowledgedBytes += bytes.length
-      this.#write({ type: 'chunk', chunk: bytes })
+      sendParts(this.#stream, encodeChunkFrame(bytes))
       if (last) return
       // Yield to the node's other work between chunks.
       await nextTurn(this.#options.clock)
-      while (this.#unacknowledgedBytes >= WINDOW_BYTES && !this.#isClosed()) {
+      while (this.#mustWait) {
         await new Promise<void>((resolve) => (this.#onWindowOpen = resolve))
       }
     }
   }
 
-  #isClosed(): boolean {
-    return this.#stage === 'over'
+  get #mustWait(): boolean {
+    if (this.#stage === 'over') return false
+    return (
+      this.#unacknowledgedBytes >= this.#window.bytes || this.#unacknowledged.length >= MAX_CHUNKS_IN_FLIGHT
+    )
   }
 }
 

@@ -40,6 +40,8 @@ export interface TransportOptions {
   readonly features?: readonly string[]
   /** A stream with more unsent bytes than this is closed. Default: no limit. */
   readonly maxUnsentBytes?: number
+  /** The memory for the unacknowledged chunks of one snapshot. Default: what the receiver accepts. */
+  readonly maxInFlightBytes?: number
   /** A snapshot transfer is aborted after this many milliseconds without progress. Default: 30,000. */
   readonly snapshotStallMs?: number
   /** The delay before redialing a peer that refused the connection, in milliseconds. Default: 5000. */
@@ -95,6 +97,7 @@ export class StreamTransport implements Transport {
       ...shared,
       backoffMs: electionMs / 4,
       stallMs: this.#options.snapshotStallMs ?? 30_000,
+      maxInFlightBytes: this.#options.maxInFlightBytes ?? Infinity,
       dial: this.#options.dial,
     })
     this.#peers = new PeerStreams({
@@ -210,7 +213,7 @@ export class StreamTransport implements Transport {
 
   /** The size of the messages that have not left this process yet. */
   get unsentBytes(): number {
-    return this.#peers?.unsentBytes ?? 0
+    return (this.#peers?.unsentBytes ?? 0) + (this.#snapshots?.unsentBytes ?? 0)
   }
 
   send(messages: readonly Message[]): void {

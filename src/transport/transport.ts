@@ -176,3 +176,6 @@ export class TransferError extends Error {
     this.resumable = options.resumable
   }
 }
+
+/** A transfer never resumes more than this many chunks before the last one that was sent. */
+export const MAX_CHUNKS_IN_FLIGHT = 256

@@ -160,8 +160,12 @@ async function* responsesOf(source: BackupSource): AsyncGenerator<BackupResponse
   return undefined
 }
 
-/** Flow-control window in bytes. It is large so that latency does not limit throughput. */
+/** The bounds of the flow-control window. It grows so that latency does not limit throughput. */
 const WINDOW_BYTES = 1024 * 1024
+const MAX_WINDOW_BYTES = 16 * 1024 * 1024
+
+/** The stream is paused while this many chunks are unread. Until then, receiving overlaps with the reader's work. */
+const MAX_UNREAD_CHUNKS = 32
 
 /**
  * Reads one node's messages. Applies backpressure while they are unread, and times out if the node is silent while a
@@ -183,6 +187,7 @@ class BackupReader implements MessageListener {
       tls: tls && dialTls(tls),
       headers: clientHeaders(login, name),
       windowBytes: WINDOW_BYTES,
+      maxWindowBytes: MAX_WINDOW_BYTES,
     }
     this.#source = source
     this.#stream = new DialedStream(endpoint, path, options, this)
@@ -195,8 +200,8 @@ class BackupReader implements MessageListener {
 
   /** Resolves to the next message, or to undefined after the last one. Throws if the call failed. */
   async next(): Promise<Uint8Array | undefined> {
+    if (this.#queue.length <= MAX_UNREAD_CHUNKS / 2) this.#stream.resume()
     if (this.#queue.length === 0 && this.#end === undefined) {
-      this.#stream.resume()
       this.#resetTimer()
       await new Promise<void>((resolve) => (this.#wake = resolve))
       this.#timer?.cancel()
@@ -208,6 +213,7 @@ class BackupReader implements MessageListener {
 
   cancel(reason: string): void {
     this.#stream.abort()
+    if (this.#end === undefined) this.#queue.length = 0
     this.#finish(new UnavailableError(`${this.#source.endpoint}: ${reason}`))
   }
 
@@ -220,7 +226,7 @@ class BackupReader implements MessageListener {
 
   message(bytes: Uint8Array): void {
     this.#queue.push(bytes)
-    this.#stream.pause()
+    if (this.#queue.length >= MAX_UNREAD_CHUNKS) this.#stream.pause()
     this.#wake?.()
   }
 

@@ -2,11 +2,13 @@ import type { Logger } from 'pino'
 import type { SnapshotRequest } from '../../raft/boundary.ts'
 import type { LogIndex, LogPosition, NodeId } from '../../raft/types.ts'
 import type { SnapshotCursor, StateSnapshot } from '../../storage/snapshot/snapshot.ts'
-import type { SnapshotSource, SnapshotTransfer, Transport } from '../../transport/transport.ts'
+import {
+  type SnapshotSource,
+  type SnapshotTransfer,
+  type Transport,
+  MAX_CHUNKS_IN_FLIGHT,
+} from '../../transport/transport.ts'
 import type { Checkpointer } from './checkpointer.ts'
-
-/** A receiver is never more than this many chunks behind the last one sent. */
-const KEPT_CURSORS = 64
 
 export interface SnapshotSenderDeps {
   readonly transport: Pick<Transport, 'sendSnapshot'>
@@ -155,7 +157,7 @@ class Source implements SnapshotSource {
   async *#read(from: SnapshotCursor | undefined): AsyncGenerator<{ bytes: Uint8Array; last: boolean }> {
     for await (const { bytes, end, last } of this.#snapshot.chunks(from)) {
       this.#cursors.set(end.chunks, end)
-      this.#cursors.delete(end.chunks - KEPT_CURSORS)
+      this.#cursors.delete(end.chunks - MAX_CHUNKS_IN_FLIGHT - 1)
       this.chunks = end.chunks
       this.bytes = end.bytes
       await this.#admit(bytes.length)

@@ -18,15 +18,18 @@ import {
 import type { Headers } from './headers.ts'
 import { CONNECTION_LIMITS, FloodLimit, type ConnectionLimits } from './limits.ts'
 import { SendQueue } from './send-queue.ts'
-import { Http2Stream, type StreamListener, type StreamOwner } from './stream.ts'
+import { Http2Stream, type StreamListener, type StreamOwner, MAX_UPDATE_BYTES } from './stream.ts'
 import { describeSocketError } from '../../common/system-errors.ts'
 import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
+import { FlowWindow } from '../flow-window.ts'
 
 export interface ConnectionOptions {
   /**
    * Each stream's flow-control window, in bytes. The connection may have the same amount in flight. Default: 64 KiB.
    */
   readonly windowBytes?: number | undefined
+  /** The windows grow up to this size on a fast link with a long round trip. Default: they are fixed. */
+  readonly maxWindowBytes?: number | undefined
   /** Default: `CONNECTION_LIMITS`. */
   readonly limits?: ConnectionLimits
   /** Tracks the bytes waiting to be sent. */
@@ -36,7 +39,7 @@ export interface ConnectionOptions {
     ((socket: Duplex, receive: (bytes: Buffer) => void) => (bytes: Buffer) => void) | undefined
   /** Controls when the streams of a lost connection are closed, if it has many. Default: immediately. */
   readonly inTurn?: ((work: () => void) => void) | undefined
-  /** The clock used for limits. Default: the system clock. */
+  /** The clock used for limits and windows. Default: the system clock. */
   readonly clock?: Pick<Clock, 'now'>
 }
 
@@ -84,6 +87,8 @@ const MAX_DISCARDED_BYTES = 1024 * 1024
 export class Connection implements StreamOwner, FrameHandler {
   readonly sendQueue: SendQueue
   readonly backlog: ConnectionOptions['backlog']
+  readonly window: FlowWindow
+  readonly #clock: Pick<Clock, 'now'>
   readonly #isServer: boolean
   readonly #listener: ConnectionListener
   readonly #windowBytes: number
@@ -94,6 +99,8 @@ export class Connection implements StreamOwner, FrameHandler {
   /** The streams most recently reset by this side. Frames for them may still arrive. */
   readonly #resetStreams = new Set<number>()
   #socket: Duplex | undefined
+  /** When this side's settings were sent. Their acknowledgment measures the round trip. */
+  #attachedAt = 0
   #stage: Stage = 'greeting'
   #closeReason: string | undefined
   /** @internal The socket's error, if that is why the connection closed. */
@@ -120,7 +127,9 @@ export class Connection implements StreamOwner, FrameHandler {
     this.#isServer = isServer
     this.#listener = listener
     this.#limits = limits
+    this.#clock = clock
     this.#windowBytes = windowBytes
+    this.window = new FlowWindow(windowBytes, options.maxWindowBytes)
     this.#receiveWindow = Math.max(windowBytes, DEFAULT_WINDOW)
     this.#flood = new FloodLimit(limits, clock)
     this.#reader = new FrameReader(new FrameParser(this, this.#flood, limits).onFrame)
@@ -146,6 +155,7 @@ export class Connection implements StreamOwner, FrameHandler {
   /** Attaches a connected socket. The connection takes responsibility for closing it. */
   attach(socket: Duplex, { reader, inTurn }: ConnectionOptions = {}): void {
     this.#socket = socket
+    this.#attachedAt = this.#clock.now()
     const receive = (chunk: Buffer): void => this.receive(chunk)
     socket.on('data', reader?.(socket, receive) ?? receive)
     socket.on('error', (error: Error) => {
@@ -310,10 +320,14 @@ export class Connection implements StreamOwner, FrameHandler {
    */
   #replenishWindow(bytes: number): void {
     this.#unacknowledged += bytes
-    if (this.#unacknowledged < this.#windowBytes / 2) return
-    this.#receiveWindow += this.#unacknowledged
-    this.sendQueue.write(FrameType.WindowUpdate, 0, 0, uint32(this.#unacknowledged))
+    const { window } = this
+    if (this.#unacknowledged < Math.min(window.bytes / 2, MAX_UPDATE_BYTES)) return
+    window.recordDelivery(this.#unacknowledged, this.#clock.now())
     this.#unacknowledged = 0
+    const increment = Math.max(window.bytes, DEFAULT_WINDOW) - this.#receiveWindow
+    if (increment <= 0) return
+    this.#receiveWindow += increment
+    this.sendQueue.write(FrameType.WindowUpdate, 0, 0, uint32(increment))
   }
 
   /** Resets the paused stream that is buffering the most data. */
@@ -386,6 +400,10 @@ export class Connection implements StreamOwner, FrameHandler {
     if (this.#stage !== 'greeting') return
     this.#stage = 'open'
     this.#listener.ready?.()
+  }
+
+  settingsAcknowledged(): void {
+    this.window.recordRoundTrip(this.#clock.now() - this.#attachedAt)
   }
 
   ping(bytes: Uint8Array): void {

@@ -27,6 +27,7 @@ export interface FrameHandler {
   headerTable(bytes: number): void
   /** Called after all settings in a SETTINGS frame have been reported. */
   settingsDone(): void
+  settingsAcknowledged(): void
   ping(bytes: Uint8Array): void
   pong(): void
   /**
@@ -146,7 +147,7 @@ export class FrameParser {
     if (isAck ? to > from : (to - from) % 6 !== 0) {
       throw new ConnectionError(ErrorCode.FrameSizeError, 'SETTINGS has an invalid length')
     }
-    if (isAck) return
+    if (isAck) return this.#handler.settingsAcknowledged()
     this.#flood.add()
     // Report only the last window size: each change visits every open stream, and one frame could contain thousands.
     let window: number | undefined

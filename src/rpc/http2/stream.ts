@@ -28,6 +28,8 @@ export interface StreamListener {
 /** The connection that a stream belongs to. */
 export interface StreamOwner {
   readonly sendQueue: SendQueue
+  /** The size that each stream's receive window should have. */
+  readonly window: { readonly bytes: number }
   readonly hasStreams: boolean
   readonly isClosed: boolean
   /** Tracks the queued bytes of all streams that have no backlog of their own. */
@@ -58,6 +60,9 @@ interface QueuedChunk {
 /** A frame with only part of a message counts as progress if it has at least this many bytes. */
 const MIN_PROGRESS_BYTES = 1024
 
+/** A window is replenished once half of it has been used, or this many bytes. */
+export const MAX_UPDATE_BYTES = 256 * 1024
+
 /** Extra bytes counted per chunk in memory, for the objects that hold it. */
 const CHUNK_OVERHEAD = 256
 
@@ -67,7 +72,7 @@ export class Http2Stream implements Sender {
   readonly #owner: StreamOwner
   readonly #sendQueue: SendQueue
   /** This side's full window size, in bytes. */
-  readonly #windowSize: number
+  #windowSize: number
   #listener: StreamListener | undefined
   #stage: Stage = 'open'
   isLocallyOpened = false
@@ -362,13 +367,18 @@ export class Http2Stream implements Sender {
     this.backlog?.add(-CHUNK_OVERHEAD - (type === FrameType.Headers ? bytes.length : 0))
   }
 
-  /** Returns consumed bytes to the peer's window. Sends a WINDOW_UPDATE only once half the window has been used. */
+  /** Returns consumed bytes to the peer's window: more if it should grow, and fewer if it should shrink. */
   #consume(length: number, ended: boolean): void {
     this.#consumed += length
-    if (ended || this.#consumed < this.#windowSize / 2 || this.#stage === 'closed') return
-    this.#sendQueue.write(FrameType.WindowUpdate, 0, this.id, uint32(this.#consumed))
-    this.#receiveWindow += this.#consumed
+    if (ended || this.#stage === 'closed') return
+    if (this.#consumed < Math.min(this.#windowSize / 2, MAX_UPDATE_BYTES)) return
+    this.#windowSize -= this.#consumed
     this.#consumed = 0
+    const increment = this.#owner.window.bytes - this.#windowSize
+    if (increment <= 0) return
+    this.#sendQueue.write(FrameType.WindowUpdate, 0, this.id, uint32(increment))
+    this.#receiveWindow += increment
+    this.#windowSize += increment
   }
 
   #hold(bytes: number): void {

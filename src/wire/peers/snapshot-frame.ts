@@ -1,5 +1,6 @@
 import { bool, bytes, message, ownBytes, string, uint, union } from '../encoding/codec.ts'
 import { type Hello, hello } from './hello.ts'
+import { Writer } from '../encoding/protobuf.ts'
 
 /** A leader's offer to send a snapshot (message SnapshotOffer of raft.proto). */
 export interface SnapshotOffer {
@@ -32,11 +33,13 @@ const offer = message<SnapshotOffer>({ term: [1, uint], id: [2, uint], meta: [3,
 
 const progress = message<SnapshotProgress>({ chunks: [1, uint], done: [2, bool], failure: [3, string] })
 
+const CHUNK_FIELD = 3
+
 const snapshotFrame = union<SnapshotFrame>({
   fields: {
     hello: [1, hello, 'hello'],
     offer: [2, offer, 'offer'],
-    chunk: [3, bytes, 'chunk'],
+    chunk: [CHUNK_FIELD, bytes, 'chunk'],
     progress: [4, progress, 'progress'],
   },
   once: 'a part',
@@ -46,6 +49,13 @@ const snapshotFrame = union<SnapshotFrame>({
 /** Encodes a frame of a snapshot stream. */
 export function encodeSnapshotFrame(frame: SnapshotFrame): Uint8Array {
   return snapshotFrame.encode(frame)
+}
+
+/** Encodes the frame of a chunk in parts, without copying the chunk. */
+export function encodeChunkFrame(chunk: Uint8Array): Uint8Array[] {
+  const writer = new Writer(16)
+  writer.head(CHUNK_FIELD, chunk.length)
+  return [writer.finish(), chunk]
 }
 
 /** Decodes a frame of a snapshot stream. A chunk is a view of `frame`. Throws a WireError if the frame is invalid. */
