@@ -37,7 +37,7 @@ export interface MemberChangesDeps {
   readonly driver: Pick<Driver, 'reconfigure'>
   readonly levels: Pick<FeatureLevels, 'allows' | 'lacking' | 'refusalOf'>
   readonly members: Members
-  readonly followers: Pick<FollowerHealth, 'survey'>
+  readonly followers: Pick<FollowerHealth, 'forget' | 'survey'>
   /** Says why a node with this memory limit is too small to vote, in words that follow its id. */
   readonly memoryShortfall: (limitBytes: number) => string | undefined
   readonly raft: { view(): NodeView }
@@ -108,6 +108,15 @@ export class MemberChanges {
       if (typeof parsed === 'string') return invalid(parsed)
       requested.push(parsed, ...this.#removePlaceholders(parsed))
     }
+    const repeated = changes.filter(({ action, id }) => action === 'replace' && this.#isReplacementInUse(id))
+    for (const { id } of repeated) {
+      if (!this.#progressOf(id).connected) return invalid(notReconnected(id))
+      // The connection to a machine that has lost power stays open for a while.
+      if (surveyed === undefined) followers.forget(id)
+      else if (surveyed(id) === 'silent') return refusal('UNAVAILABLE', describeImpaired([id], surveyed))
+    }
+    if (repeated.length > 0 && surveyed === undefined)
+      return this.#change(request, minVoters, await followers.survey())
     const before = members.configuration
     const after = nextConfiguration(before, requested)
     if (after instanceof Refusal) return toErrorDetail(after)
@@ -134,6 +143,18 @@ export class MemberChanges {
       this.#waiters.push({ index, done })
       this.#settle()
     })
+  }
+
+  /**
+   * True if the member has already used the last new data directory that this node saw. Another `replace` is then
+   * either a retry, or meant for a directory that has yet to connect. Only a response from the member proves a retry.
+   */
+  #isReplacementInUse(id: NodeId): boolean {
+    const { incarnationOf, members, peers } = this.#deps
+    const { contacts, voters } = members.configuration
+    const admitted = incarnationOf(id)
+    const current = contacts.get(id)?.incarnation || admitted
+    return peers.newIdentityOf(id)?.incarnation === current && (current === admitted || voters.includes(id))
   }
 
   /**
@@ -328,8 +349,7 @@ export class MemberChanges {
     if (tooOld !== undefined) return tooOld
     if (type !== 'replace') return { type, id, contact }
     const newIdentity = peers.newIdentityOf(id)
-    if (newIdentity === undefined)
-      return `${id} has not reconnected with a new data directory: start it with an empty one`
+    if (newIdentity === undefined) return notReconnected(id)
     const { incarnation, clientAddress } = newIdentity
     return { type: 'learner', id, contact: { ...contact, incarnation, clientAddress } }
   }
@@ -383,6 +403,10 @@ export class MemberChanges {
       entriesBehind: matchIndex === undefined ? 0 : lastIndex - matchIndex,
     }
   }
+}
+
+function notReconnected(id: NodeId): string {
+  return `${id} has not reconnected with a new data directory: start it with an empty one`
 }
 
 /** Detects a repeated change, which is a no-op. */

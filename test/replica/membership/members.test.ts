@@ -74,7 +74,7 @@ class LeaderFixture {
       featureLevel: this.old.includes(id) ? 0 : 1,
     }))
   readonly changes = new MemberChanges({
-    followers: { survey: async () => () => undefined },
+    followers: { forget() {}, survey: async () => () => undefined },
     memoryShortfall: () => undefined,
     clock: { now: () => 0 },
     electionMs: 1000,

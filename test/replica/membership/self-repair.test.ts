@@ -42,7 +42,7 @@ class Leader {
   readonly members = new Members('n1', recorded(FIVE), new Map())
   readonly proposed: MemberChange[] = []
   readonly #changes = new MemberChanges({
-    followers: { survey: async () => () => undefined },
+    followers: { forget() {}, survey: async () => () => undefined },
     memoryShortfall: () => undefined,
     members: this.members,
     clock: { now: () => this.now },

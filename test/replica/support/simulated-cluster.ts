@@ -103,7 +103,7 @@ export class SimulatedCluster {
     this.replica(this.leader).store.write(decodeCommand(write.data), write)
   }
 
-  start(id: string, options: Pick<LoadOptions, 'summaries'> = {}): void {
+  start(id: string, options: Pick<LoadOptions, 'pickIncarnation' | 'summaries'> = {}): void {
     const process = new Process(id, this.events)
     this.#processes.set(id, process)
     const watcher = { written: ignore, traced: ignore, crashed: ignore }
@@ -123,11 +123,17 @@ export class SimulatedCluster {
     this.events.after(0, () => void stop())
   }
 
-  kill(id: string): void {
+  /** @param losesPower leaves its connections open at the other end */
+  kill(id: string, losesPower = false): void {
     this.#replicas.delete(id)
     this.process(id).kill()
-    this.#disks.get(id)!.crash(false)
-    this.network.died(this.process(id), false)
+    this.#disks.get(id)!.crash(losesPower)
+    this.network.died(this.process(id), losesPower)
+  }
+
+  /** Gives a node that is down an empty disk. */
+  wipe(id: string): void {
+    this.#disks.delete(id)
   }
 
   async #start(id: string, process: Process, options: Partial<LoadOptions>): Promise<void> {
