@@ -469,6 +469,7 @@ export class SimulatedNode {
         featureLevel: this.#supportedLevel,
         standing: () => replica.standing(),
         learnMembers: (members) => replica.learnMembers(members),
+        onPromotable: (listener) => replica.events.promotable.observe(listener),
       })
       .then((outcome) => (outcome === 'restart' ? replica.stop() : undefined))
       .catch((error: unknown) => this.#exited(process, error))

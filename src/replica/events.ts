@@ -70,6 +70,8 @@ export class ReplicaEvents {
   readonly failed = new Topic<(error: StopError) => void>(this)
   /** The node has caught up and taken its role, or no longer has. See `ReplicaView.notReady`. */
   readonly readiness = new Topic<() => void>(this)
+  /** A joining node has caught up, and lacks only its vote. */
+  readonly promotable = new Topic<() => void>(this)
   /** The node has begun or ceased to send its clients elsewhere. See `Staleness`. */
   readonly stale = new Topic<(isStale: boolean) => void>(this)
   /** A synced log write finished, with its duration. */

@@ -4,7 +4,7 @@ import { callCluster, type CallRuntime, type Hello } from '../client/network/clu
 import { MAX_BALANCED_ATTEMPTS } from '../client/dispatch/addresses.ts'
 import type { Member } from '../client/admin/members.ts'
 import type { Connector } from '../client/network/runtime.ts'
-import { sleep } from '../common/clock.ts'
+import { sleep, waitAtMost } from '../common/clock.ts'
 import { localAddressOf, withPort } from '../config/address.ts'
 import { foundsOrJoins, type NodeConfig } from '../config/config.ts'
 import {
@@ -68,6 +68,8 @@ export interface JoiningNode {
   standing(): Standing
   /** Lets these members connect, if they are newer than those in its log. */
   learnMembers(members: KnownMembers): void
+  /** Calls `listener` whenever it has caught up, and lacks only its vote. */
+  onPromotable?(listener: () => void): void
 }
 
 /** What one attempt to join passes on to the next. */
@@ -177,7 +179,12 @@ export class Joiner {
     }
     // A node that an operator has just removed must not come straight back, so only a start has no grace period.
     let outsideSince = -Infinity
-    for (; !this.#stopped && !node.standing().isStopping; await this.#sleep()) {
+    let wake = (): void => {}
+    let promotable: Promise<void>
+    node.onPromotable?.(() => wake())
+    for (; !this.#stopped && !node.standing().isStopping; await waitAtMost(clock, RETRY_MS, promotable)) {
+      // Created first, because the node may catch up while a refusal is on its way.
+      promotable = new Promise((resolve) => (wake = resolve))
       if (clock.now() - outsideSince < removeAfterMs) {
         if (isInPlace(node.standing(), joinAs)) outsideSince = clock.now()
         continue

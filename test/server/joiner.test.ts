@@ -33,6 +33,8 @@ class Fixture {
   own = { lineage: Lineage.NONE, configurationIndex: 0, isEmpty: true }
   /** Handles a request to change the members. */
   change: (action: string, endpoint: string) => void = () => {}
+  /** Reports that the node has caught up. */
+  catchUp = (): void => {}
 
   /** The identity in the hello of a node at a learned address. */
   identity: Uint8Array | undefined
@@ -69,7 +71,8 @@ class Fixture {
     const node = { clientAddress: 'n1:7001', peerAddress: 'n1:8001', featureLevel: 1, standing }
     const learnMembers: JoiningNode['learnMembers'] = ({ addresses }) =>
       (this.learned = addresses.map(({ id }) => id))
-    return new Outcome(this.joiner.join({ ...node, learnMembers }))
+    const onPromotable = (listener: () => void) => (this.catchUp = listener)
+    return new Outcome(this.joiner.join({ ...node, learnMembers, onPromotable }))
   }
 
   #members(): MembersResponse {
@@ -105,6 +108,25 @@ describe('Joiner', () => {
       fixture.joiner.stop()
       assert.deepEqual([...asked], expected)
     })
+
+  it('asks for its vote again as soon as it has caught up', async () => {
+    const fixture = new Fixture()
+    fixture.voters = ['n2', 'n3']
+    let requests = 0
+    fixture.change = (action) => {
+      if (action !== 'voter') return
+      requests++
+      throw new UnavailableError('n1 has not caught up yet')
+    }
+    fixture.join()
+    await fixture.clock.advance(10)
+    const perAttempt = requests
+    assert.ok(perAttempt > 0)
+    fixture.catchUp()
+    await fixture.clock.advance(10)
+    fixture.joiner.stop()
+    assert.equal(requests, 2 * perAttempt)
+  })
 
   it('tells a node about all members before it asks to join, because it must reach the leader', async () => {
     const fixture = new Fixture()

@@ -58,7 +58,10 @@ export class Readiness {
   update(): void {
     const { events, notes, peers, staleness } = this.#deps
     const wasReady = this.#notReady === undefined
+    const wasPromotable = this.#notReady?.kind === 'not a voter'
     this.#notReady = this.#advance() ?? this.#missingVote() ?? peers.rivals.notReady
+    if (!wasPromotable && this.#notReady?.kind === 'not a voter')
+      for (const listener of events.promotable.listeners) listener()
     if (notes.isStale !== staleness.isStale) {
       notes.isStale = staleness.isStale
       for (const listener of events.stale.listeners) listener(notes.isStale)

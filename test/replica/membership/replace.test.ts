@@ -101,6 +101,24 @@ describe('replacing a member', () => {
       assert.equal(operator.request('replace'), 'ok')
     }))
 
+  it('reports once that a joining node is ready for its vote', () =>
+    SimulatedCluster.run(
+      3,
+      () => ({ join: 'n1:7001', joinAs: 'voter' }),
+      (cluster) => {
+        const operator = new Operator(cluster, 'n3')
+        operator.wipe()
+        operator.start()
+        cluster.advance(3000)
+        let reports = 0
+        cluster.replica('n3').events.promotable.subscribe(() => reports++)
+        operator.insist('replace')
+        operator.until('n3 has caught up', () => reports > 0, 500)
+        assert.equal(operator.request('voter'), 'ok')
+        assert.equal(reports, 1)
+      },
+    ))
+
   it('accepts a new directory whose node has stopped again', () =>
     operate('n3', (operator) => {
       operator.wipe()
