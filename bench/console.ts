@@ -57,7 +57,7 @@ async function percentOfCore({ pid }: NodeProcess): Promise<string> {
  * Kills a node and returns the milliseconds until the page shows it. The page records the time itself, because
  * querying it is slow.
  */
-async function timeToShow(page: Page, { pid }: NodeProcess, selector: string): Promise<string> {
+async function timeToShow(page: Page, node: NodeProcess, selector: string): Promise<string> {
   const observe = `void (window.shownAt = new Promise((resolve) => {
     const check = () => document.querySelector('${selector}') && resolve(Date.now())
     new MutationObserver(check).observe(document.body, { subtree: true, childList: true })
@@ -66,6 +66,6 @@ async function timeToShow(page: Page, { pid }: NodeProcess, selector: string): P
   // The worst case is right after a response.
   await page.waitForResponse('**/api/cluster')
   const killedAt = Date.now()
-  process.kill(pid, 'SIGKILL')
+  await node.stop('SIGKILL')
   return String((await page.evaluate<number>('shownAt')) - killedAt)
 }

@@ -7,6 +7,7 @@ import type { ClientCertificates } from './clusters/unary.ts'
 import type { NodeProcess } from './clusters/node.ts'
 import { machineCpuMs, usageOf, type Usage } from './processes.ts'
 import { hasPercent, type Op } from './workload.ts'
+import { requireNone } from './failed-run.ts'
 
 export interface MeasureOptions {
   readonly ops: readonly Op[]
@@ -118,6 +119,7 @@ async function measureRow(
   ])
   if (scanned.firstError !== undefined) throw new Error(`a scan failed: ${scanned.firstError}`)
   clearTimeout(warmUpTimer)
+  requireNone(row.errors, `calls failed in ${op} at ${inFlight}: ${firstError}`)
   const othersPercent = costs.othersPercent()
   const processes = costs.end(row.acknowledged, (await client.status()).leader)
   // Subtract the put that `revisionOf` itself makes.

@@ -104,11 +104,10 @@ export function failoverTable(outcomes: readonly Outcome[]): string {
 }
 
 export function overloadTable(summaries: readonly Summary[], ofEtcd: readonly Summary[]): string {
-  const cellsOf = ({ p99Ms, peakMiB, problems }: Summary): string[] => [
-    p99Ms === undefined ? '' : whole(p99Ms),
-    whole(peakMiB),
-    problems[0] ?? 'none',
-  ]
+  const cellsOf = ({ p99Ms, peakMiB, problems }: Summary): string[] =>
+    problems.length > 0 || p99Ms === undefined
+      ? ['failed', '', problems[0] ?? 'did not finish']
+      : [whole(p99Ms), whole(peakMiB), 'none']
   const rows = summaries.map((summary) => {
     const etcd = ofEtcd.find(({ name }) => name === summary.name)
     return [summary.title, ...cellsOf(summary), ...(etcd ? cellsOf(etcd) : ['', '', 'not run'])]

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { stopProcess } from '../processes.ts'
 import { type ClientCertificates, methodsOf, UnaryClient } from './unary.ts'
+import { failOnExit } from '../failed-run.ts'
 
 /** The offset from a node's client port to its peer port. */
 export const PEER_PORT_OFFSET = 50
@@ -23,6 +24,7 @@ export class NodeProcess {
   readonly client: UnaryClient
   readonly #logFile: string
   #child: ChildProcess | undefined
+  #allowExit: (() => void) | undefined
 
   constructor(dir: string, basePort: number, index: number, tls?: ClientCertificates) {
     this.id = `n${index + 1}`
@@ -52,6 +54,11 @@ export class NodeProcess {
     process.once('exit', kill)
     child.once('exit', () => process.off('exit', kill))
     this.#child = child
+    this.#allowExit = failOnExit(
+      child,
+      (status) =>
+        `${this.id} exited with ${status}. Its data is left in ${this.dataDir}.\n${this.log().slice(-2000)}`,
+    )
   }
 
   /** Returns everything that the node has printed. */
@@ -65,6 +72,7 @@ export class NodeProcess {
 
   /** Resolves once the process has exited. */
   async stop(signal: NodeJS.Signals): Promise<void> {
+    this.#allowExit?.()
     if (this.#child !== undefined) await stopProcess(this.#child, signal)
   }
 

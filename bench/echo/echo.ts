@@ -6,6 +6,7 @@ import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
 import { kvMethods } from '../../src/wire/services.ts'
 import { unaryLoad } from '../etcd/h2load.ts'
 import { stopProcess, usageOf } from '../processes.ts'
+import { requireNone } from '../failed-run.ts'
 
 const SERVER = fileURLToPath(new URL('server.ts', import.meta.url))
 
@@ -39,7 +40,7 @@ export class EchoServer {
     await unaryLoad({ ...load, seconds: 1 })
     const before = usageOf(this.#process.pid!)!
     const { acknowledged, opsPerSecond, errors } = await unaryLoad(load)
-    if (errors > 0) throw new Error(`${errors} calls failed`)
+    requireNone(errors, 'calls failed')
     const { cpuMs } = usageOf(this.#process.pid!)!
     return { perSecond: opsPerSecond, cpuUs: ((cpuMs - before.cpuMs) * 1000) / acknowledged }
   }

@@ -296,7 +296,6 @@ async function measureLoad(
         const run = await running
         const score = op === 'range' ? (run.leaderCpuUs ?? NaN) : run.opsPerSecond
         scores.add(row, target.label, score)
-        if (run.errors > 0) scores.warn(`${target.label}: ${run.errors} calls failed in a run of "${row}"`)
         log(`${row}, run ${round + 1} of ${runs}: ${target.label} ${Math.round(score)}`)
       }
       await settle([target.system])

@@ -7,6 +7,7 @@ import { unaryLoad, type UnaryResult } from './h2load.ts'
 import { RANGE_KEYS } from '../workload.ts'
 import { keyName, type Cluster } from '../clusters/cluster.ts'
 import type { NodeProcess } from '../clusters/node.ts'
+import { requireNone } from '../failed-run.ts'
 
 /** One system's results at one concurrency level, including its leader's resource usage. */
 export interface Run {
@@ -150,9 +151,10 @@ async function observeRun(
   const { opsPerSecond, p50, p95, p99, errors, acknowledged } = await measure()
   const after = usageOf(leader.pid)
   const growth = (await system.revision()) - revision
-  if (acknowledged === 0) throw new Error(`${system.name} acknowledged nothing (${errors} errors)`)
+  requireNone(errors, `calls to ${system.name} failed`)
+  if (acknowledged === 0) throw new Error(`${system.name} acknowledged nothing`)
   // Puts that were in flight at the end may have been applied without being counted.
-  const maxGrowth = params.op === 'put' ? acknowledged + errors + params.inFlight : 0
+  const maxGrowth = params.op === 'put' ? acknowledged + params.inFlight : 0
   if (growth < (params.op === 'put' ? acknowledged : 0) || growth > maxGrowth) {
     throw new Error(
       `${system.name}: ${acknowledged} ${params.op}s acknowledged, but the revision grew by ${growth}`,

@@ -13,6 +13,7 @@ import type { Cluster, ClusterOptions } from '../clusters/cluster.ts'
 import type { NodeProcess } from '../clusters/node.ts'
 import { type DataSet, directoryBytes, fill, HALF, keyOf, PREFIX } from './data.ts'
 import { MachinePauses } from './machine-pauses.ts'
+import { requireNone } from '../failed-run.ts'
 
 /** Long enough for any single request to a very large store. */
 export const TIMEOUT_MS = 30 * 60_000
@@ -140,7 +141,7 @@ async function rates(run: Run<BalsaCluster>): Promise<void> {
 
   const rateOf = async (workload: Workload): Promise<number> => {
     const { opsPerSecond, errors } = await closedLoop({ ...workload, warmUpMs: 200, measureMs: ROUND_MS })
-    if (errors > 0) throw new Error(`${workload.op}: ${errors} calls failed`)
+    requireNone(errors, `calls failed in ${workload.op}`)
     return opsPerSecond
   }
   const baselines = workloadsOf(small)

@@ -12,6 +12,7 @@ import { eventually, fill } from '../clusters/cluster.ts'
 import { oneOf, wholeNumber } from '../option-parsers.ts'
 import { RANGE_KEYS } from '../workload.ts'
 import { selfTimes, shareOf, type CpuProfile } from './top.ts'
+import { requireNone } from '../failed-run.ts'
 
 interface Options {
   readonly op: Op
@@ -105,6 +106,7 @@ async function load(
     const task = { endpoints: cluster.endpoints, op, inFlight, keys, valueBytes, percent: 0 }
     const times = { warmUpMs: warmUp * 1000, measureMs: seconds * 1000 }
     const { row } = await clients.measure({ ...task, ...times, distribution: 'uniform' }, startWarmUpTimer)
+    requireNone(row.errors, 'calls failed')
     return row.opsPerSecond
   } finally {
     clearTimeout(timer.warmUp)

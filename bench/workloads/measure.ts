@@ -30,7 +30,7 @@ interface Subject {
 
 /**
  * Returns the results of etcd, followed by those of each build.
- * @throws Error if a call fails, a watch misses an event, or a node exits
+ * @throws Error if a call fails or a watch misses an event
  */
 export async function compare(
   builds: readonly Contestant[],
@@ -48,29 +48,13 @@ export async function compare(
       const peak = new PeakMemory(() => cluster.nodes.map(({ pid }) => pid))
       subjects.push({ label, cluster, peak, driver: startDriver(plan, cluster), samples: [] })
     }
-    return await whileNodesRun(subjects, measureAll(subjects, workloads, plan))
+    return await measureAll(subjects, workloads, plan)
   } finally {
     for (const { cluster, driver, peak } of subjects) {
       peak[Symbol.dispose]()
       await driver[Symbol.asyncDispose]()
       await cluster[Symbol.asyncDispose]()
     }
-  }
-}
-
-/** Rejects as soon as a node has exited, because etcd's client would wait for it to return. */
-export async function whileNodesRun<T>(
-  subjects: readonly Pick<Subject, 'label' | 'cluster'>[],
-  task: Promise<T>,
-): Promise<T> {
-  const finished = Promise.allSettled([task]).then(() => true)
-  for (;;) {
-    const isFinished = await Promise.race([finished, sleep(500, false)])
-    for (const { label, cluster } of subjects) {
-      const dead = cluster.nodes.find(({ isRunning }) => !isRunning)
-      if (dead) throw new Error(`node ${dead.id} of ${label} exited:\n${dead.log().slice(-2000)}`)
-    }
-    if (isFinished) return task
   }
 }
 

@@ -89,7 +89,7 @@ describe('the tables of the performance page', () => {
     assert.match(failoverTable(outcomes), /^\| Partition the leader \| 1,400 \|$/m)
   })
 
-  it('show what went wrong under overload, and fail without a latency', () => {
+  it('show what went wrong under overload, instead of the figures', () => {
     const flood = {
       name: 'a',
       title: 'Flood',
@@ -100,11 +100,11 @@ describe('the tables of the performance page', () => {
     }
     assert.match(
       overloadTable([flood], []),
-      /\| Flood \| 120 \| 99 \| n1 died \|.* not run \|\n\n.*no cgroup/,
+      /\| Flood \| failed \| +\| n1 died \|.* not run \|\n\n.*no cgroup/,
     )
     assert.match(
-      overloadTable([flood], [{ ...flood, p99Ms: undefined }]),
-      /n1 died \| +\| 99 \| n1 died \|\n/,
+      overloadTable([{ ...flood, problems: [] }], [flood]),
+      /120 \| 99 \| none \| failed \| +\| n1 died \|\n/,
     )
   })
 
