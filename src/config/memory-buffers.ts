@@ -19,6 +19,7 @@ const MINIMUMS = {
   '`--max-waiting-bytes`': ({ maxWaitingBytes = 0 }) => maxWaitingBytes,
   // The log may have entries from a node with a higher request limit.
   'one message': () => MAX_MESSAGE_BYTES,
+  'one part': () => 8 * MIB,
 } satisfies Record<string, (settings: BufferSettings) => number>
 
 export interface BufferRow {
@@ -272,13 +273,13 @@ export const BUFFERS = {
     whenFull: 'It is written.',
   },
   archiveUpload: {
-    holds: 'one part of an S3 upload',
-    divisor: 'fixed',
-    minimum: 'none',
-    maxBytes: 8 * MIB,
+    holds: 'parts of an S3 upload',
+    divisor: 64,
+    minimum: 'one part',
+    maxBytes: 32 * MIB,
     part: 'runtime',
     copies: AS_LEADER,
-    whenFull: 'It is sent.',
+    whenFull: 'The upload waits.',
   },
 } as const satisfies Record<string, BufferRow>
 

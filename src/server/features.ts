@@ -90,6 +90,7 @@ function archive({ archiveIo, author, clock, config, logger, replica }: FeatureD
     replica,
     dataDir: config.dataDir,
     maxJournalBytes: bufferBytes('archiveJournal', config),
+    uploadBytes: bufferBytes('archiveUpload', config),
   })
   const method = { path: setArchiveMethod.path, request: setArchiveRequest, response: archiveStatus }
   return {

@@ -52,7 +52,8 @@ describe("a node's buffers", () => {
   it('fit the largest request on the smallest node', () => {
     const config = configOf(192, { maxRequestBytes: '13MiB' })
     for (const [name, { minimum }] of ROWS)
-      if (minimum !== 'none') assert.ok(bufferBytes(name, config) >= 13 * MIB, name)
+      if (minimum === 'one part') assert.equal(bufferBytes(name, config), partBytes(0))
+      else if (minimum !== 'none') assert.ok(bufferBytes(name, config) >= 13 * MIB, name)
   })
 
   it('have the sizes in the table, where a holder does not read it', () => {
@@ -64,7 +65,6 @@ describe("a node's buffers", () => {
         readerAllowance: READER_ALLOWANCE_BYTES,
         pausedStreams: CONNECTION_LIMITS.heldBytes,
         archiveSegment: SEGMENT_BYTES,
-        archiveUpload: partBytes(0),
         unreadResponses: MAX_HELD_FACTOR * config.responseBytes,
         watchEvents: config.responseBytes,
       }

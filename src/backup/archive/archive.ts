@@ -39,9 +39,14 @@ import {
   wrapSegment,
 } from './segment.ts'
 import { MissingObjectError, type Content, type ObjectStore } from './stores/object-store.ts'
+import { pipelined } from './stores/pipelined.ts'
+import { MIB } from '../../common/units.ts'
 
 /** The number of consecutive listings without progress after which a reader treats a gap as real. */
 const MAX_LISTINGS = 4
+
+/** How far a command downloads ahead of what it has read. */
+export const READ_AHEAD_BYTES = 32 * MIB
 
 /** The keys, and the dependencies that a simulation can replace. */
 export interface ArchiveOptions {
@@ -111,6 +116,12 @@ export class Archive {
   async delete(name: string): Promise<void> {
     this.#expected.delete(name)
     await this.store.delete(name)
+  }
+
+  /** Deletes superseded segments, in any order. */
+  async deleteSegments(segments: readonly Segment[]): Promise<void> {
+    const deletions = pipelined(segments, this.store.concurrency ?? 1, ({ name }) => this.delete(name))
+    while (!(await deletions.next()).done);
   }
 
   // ---- bases ----
@@ -205,7 +216,7 @@ export class Archive {
    */
   async writeMerged(span: Span & Pick<Segment, 'timeMs'>, segments: readonly Segment[]): Promise<void> {
     const loaded: LoadedSegment[] = []
-    for (const segment of segments) loaded.push({ ...segment, content: await this.#load(segment) })
+    for await (const segment of this.#loadAll(segments)) loaded.push(segment)
     if (!this.#encrypts && !loaded.some(({ content }) => formatOf(content) === Format.Pieces)) {
       const revisions = readRevisions(loaded, (segment) => this.#decode(segment.content, segment))
       return this.writeSegment(span, flatten(revisions))
@@ -236,14 +247,17 @@ export class Archive {
   /**
    * Reads one segment. Throws DamagedDataError, MissingObjectError if it has since been merged, or
    * InvalidArgumentError if a private key is missing.
-   *
-   * @param isNeeded selects the pieces to decrypt
    */
-  async *readSegment(
-    segment: Segment,
-    isNeeded: (piece: Piece) => boolean | Promise<boolean> = () => true,
+  async *readSegment(segment: Segment): AsyncGenerator<RevisionRecord, undefined> {
+    yield* this.#readLoaded({ ...segment, content: await this.#load(segment) }, () => true)
+  }
+
+  /** @param isNeeded selects the pieces to decrypt */
+  async *#readLoaded(
+    segment: LoadedSegment,
+    isNeeded: (piece: Piece) => boolean | Promise<boolean>,
   ): AsyncGenerator<RevisionRecord, undefined> {
-    const content = await this.#load(segment)
+    const { content } = segment
     if (formatOf(content) !== Format.Pieces) return yield* this.#decode(content, segment)
     const pieces: Piece[] = []
     for (const piece of await this.#piecesOf(content, segment)) if (await isNeeded(piece)) pieces.push(piece)
@@ -258,6 +272,15 @@ export class Archive {
 
   #load({ name }: Segment): Promise<Buffer> {
     return concat(this.store.get(name))
+  }
+
+  #loadAll(segments: readonly Segment[]): AsyncGenerator<LoadedSegment, undefined> {
+    const largest = segments.reduce((max, { bytes }) => Math.max(max, bytes), 1)
+    const maxInFlight = Math.min(this.store.concurrency ?? 1, READ_AHEAD_BYTES / largest)
+    return pipelined(segments, maxInFlight, async (segment) => ({
+      ...segment,
+      content: await this.#load(segment),
+    }))
   }
 
   #decode(content: Buffer, segment: Segment): AsyncGenerator<RevisionRecord, undefined> {
@@ -300,7 +323,7 @@ export class Archive {
       return summary.featureLevel < Level.Identity || lastEvent > summary.events
     }
     return this.#records(from, to, (segment) => {
-      const records = this.readSegment(segment, isNeeded)
+      const records = this.#readLoaded(segment, isNeeded)
       return segment.last === from && segment.timeMs < (base?.timeMs ?? 0) ? ignoreDamage(records) : records
     })
   }
@@ -308,14 +331,14 @@ export class Archive {
   /** Like `records`, but only those with key changes, so nothing that ends at `from` is decrypted. */
   async *changes(from: number, to: number): AsyncGenerator<RevisionRecord> {
     const isNeeded = ({ first, last }: Piece): boolean => first <= last && last > from && first <= to
-    for await (const record of this.#records(from, to, (segment) => this.readSegment(segment, isNeeded)))
+    for await (const record of this.#records(from, to, (segment) => this.#readLoaded(segment, isNeeded)))
       if (record.changes.length > 0) yield record
   }
 
   async *#records(
     from: number,
     to: number,
-    read: (segment: Segment) => AsyncGenerator<RevisionRecord, undefined>,
+    read: (segment: LoadedSegment) => AsyncGenerator<RevisionRecord, undefined>,
   ): AsyncGenerator<RevisionRecord> {
     let next = from
     // Segments may be merged while they are being listed or read. Listing again finds the merged segment.
@@ -330,8 +353,13 @@ export class Archive {
         )
       }
       const segments = catalog.segments.filter(({ first, last }) => last >= next && first - 1 <= to)
+      const loads = this.#loadAll(segments)
+      // Segments are opened in the order of the list.
+      async function* readNext(): AsyncGenerator<RevisionRecord, undefined> {
+        yield* read((await loads.next()).value!)
+      }
       try {
-        for await (const records of readRevisions(segments, read)) {
+        for await (const records of readRevisions(segments, readNext)) {
           const { revision } = records[0]!
           if (revision > to) return
           if (revision < next) continue
@@ -343,6 +371,8 @@ export class Archive {
         return
       } catch (error) {
         if (!(error instanceof MissingObjectError) || listings >= MAX_LISTINGS) throw error
+      } finally {
+        await loads.return(undefined)
       }
     }
   }

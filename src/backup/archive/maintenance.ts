@@ -44,7 +44,7 @@ export async function mergeSegments(archive: Archive, nowMs: number): Promise<vo
     const timeMs = run.reduce((max, segment) => Math.max(max, segment.timeMs), 0)
     try {
       await archive.writeMerged({ first: run[0]!.first, last, timeMs }, run)
-      for (const { name } of run) await archive.delete(name)
+      await archive.deleteSegments(run)
     } catch (error) {
       // Damage must not block the merging of later segments. A missing segment has been merged by another writer.
       if (error instanceof DamagedDataError) failures.push(error)
@@ -98,19 +98,20 @@ export async function prune(archive: Archive, nowMs: number, keepMs: number): Pr
   const old = bases.slice(0, firstRecent === -1 ? undefined : firstRecent)
   const kept = old.pop()
   if (kept === undefined) return
-  // Delete bases first, so that a crash never leaves a base without its changes.
-  const obsolete = [...old, ...segments.filter(({ last }) => last < kept.revision)]
+  const obsolete = segments.filter(({ last }) => last < kept.revision)
   try {
     const ending = segments.filter((segment) => endsAt(segment, kept))
     for await (const segment of supersededBy(archive, kept, ending)) obsolete.push(segment)
-    if (obsolete.length === 0) return
+    if (old.length + obsolete.length === 0) return
     await archive.verifyBase(kept)
   } catch (error) {
     // Another writer has already pruned past this base.
     if (error instanceof MissingObjectError) return
     throw error
   }
-  for (const { name } of obsolete) await archive.delete(name)
+  // Delete bases first, so that a crash never leaves a base without its changes.
+  for (const { name } of old) await archive.delete(name)
+  await archive.deleteSegments(obsolete)
 }
 
 /**

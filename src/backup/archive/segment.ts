@@ -4,7 +4,7 @@ import { MAX_MESSAGE_BYTES } from '../../wire/message-size.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'
 import { revisionRecord, type RevisionRecord } from '../../wire/recovery/revision-record.ts'
 import type { Span } from './catalog.ts'
-import { isDecompressionError, ZLIB } from './compression.ts'
+import { compressBlocks, isDecompressionError, ZLIB } from './compression.ts'
 import type { Content } from './stores/object-store.ts'
 
 export type Records = Iterable<RevisionRecord> | AsyncIterable<RevisionRecord>
@@ -30,7 +30,10 @@ const MAX_BLOCK_BYTES = 4 * MAX_MESSAGE_BYTES
  */
 export function encodeSegment(span: Span, records: Records, compression = ZLIB): AsyncGenerator<Uint8Array> {
   async function* frames(): AsyncGenerator<Buffer> {
-    for await (const block of blocksOf(span, records)) yield toFrame(await compression.deflate(block))
+    const blocks = compressBlocks(blocksOf(span, records), (block, level) =>
+      compression.deflate(block, level),
+    )
+    for await (const block of blocks) yield toFrame(block)
   }
   return wrapSegment(Format.Records, span, frames())
 }

@@ -47,9 +47,9 @@ export async function openTimeline(
   signal: AbortSignal,
 ): Promise<Timeline> {
   const { openStore } = await import('../../backup/archive/stores/open.ts')
-  const { findArchives } = await import('../../backup/archive/archive.ts')
+  const { findArchives, READ_AHEAD_BYTES } = await import('../../backup/archive/archive.ts')
   const { Timeline } = await import('../../backup/archive/reader/timeline.ts')
-  const store = await openStore(target, { env, signal })
+  const store = await openStore(target, { env, signal, downloadBytes: READ_AHEAD_BYTES })
   const timelines = await Promise.all(
     (await findArchives(store, { identities })).map((archive) => Timeline.of(archive, formatTime)),
   )

@@ -186,6 +186,50 @@ describe('S3 as an object store', () => {
     assert.ok(partBytes(2 ** 40) * 10_000 >= 2 ** 41)
   })
 
+  for (const status of [200, 403]) {
+    it(`overlaps the parts of an upload, and heeds a late status ${status}`, async (t) => {
+      const arrived = new Map<string | null, () => void>()
+      let last: string | undefined
+      const respond: RequestListener = ({ method, url }, response) => {
+        last = method
+        const part = new URL(url!, 'http://localhost').searchParams.get('partNumber')
+        const root = url!.includes('?uploads')
+          ? 'InitiateMultipartUploadResult'
+          : 'CompleteMultipartUploadResult'
+        if (part === '2' && !arrived.has('3'))
+          return arrived.set(part, () => response.writeHead(status).end())
+        arrived.set(part, () => {})
+        response.writeHead(part === '2' ? status : 200).end(`<${root}><UploadId>1</UploadId></${root}>`)
+        if (part === '3') arrived.get('2')?.()
+        return undefined
+      }
+      const store = await storeAt(t, respond, { uploadBytes: 2 * partBytes(0) })
+      const upload = store.put('a', [Buffer.alloc(2 * partBytes(0) + 1)])
+      await (status === 200 ? upload : refused(upload, 'PERMISSION_DENIED', /403/))
+      assert.equal(last, status === 200 ? 'POST' : 'DELETE')
+    })
+  }
+
+  for (const ranges of ['honors', 'shortens', 'ignores']) {
+    it(`downloads parts concurrently, in order, from a server that ${ranges} ranges`, async (t) => {
+      const data = Buffer.alloc(2 * partBytes(0) + 5, 'abcdefg')
+      let onLastPart = (): void => {}
+      const lastPart = new Promise<void>((resolve) => (onLastPart = resolve))
+      const respond: RequestListener = ({ headers }, response) => {
+        if (ranges === 'ignores') return void response.end(data)
+        const [from = 0, to = 0] = headers.range!.match(/\d+/g)!.map(Number)
+        const end = Math.min(to + 1, data.length, ranges === 'shortens' ? from + 5e6 : Infinity)
+        response.writeHead(206, { 'content-range': `bytes ${from}-${end - 1}/${data.length}` })
+        const send = () => response.end(data.subarray(from, end))
+        if (from === partBytes(0)) void lastPart.then(send)
+        else send()
+        if (end === data.length) onLastPart()
+      }
+      const store = await storeAt(t, respond, { downloadBytes: 2 * partBytes(0) })
+      assert.ok(data.equals(await buffer(store.get('a'))))
+    })
+  }
+
   it('explains how to fix a refused request', async (t) => {
     const error = (code: string, message = 'hush') =>
       `<Error><Code>${code}</Code><Message>${message}</Message></Error>`

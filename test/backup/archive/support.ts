@@ -21,6 +21,7 @@ export function archiveIn(
 ): Archive {
   const store: ObjectStore = {
     location: 'memory',
+    concurrency: 4,
     directories: () => Promise.resolve([]),
     async put(name, content) {
       const pieces: Uint8Array[] = []

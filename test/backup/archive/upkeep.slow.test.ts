@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { buffer } from 'node:stream/consumers'
 import { describe, it } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
 import fc from 'fast-check'
 import type { Archive } from '../../../src/backup/archive/archive.ts'
 import { spansOf } from '../../../src/backup/archive/catalog.ts'
@@ -156,7 +157,7 @@ describe('archive objects', () => {
 /** A writer that pauses before each store access. Never advancing it again simulates a crash. */
 class SteppedWriter {
   readonly #archive: Archive
-  #resume: (() => void) | undefined
+  readonly #paused: (() => void)[] = []
   #halted = (): void => {}
   #job: Promise<unknown> | undefined
 
@@ -165,7 +166,7 @@ class SteppedWriter {
       objects,
       () =>
         new Promise<void>((resolve) => {
-          this.#resume = resolve
+          this.#paused.push(resolve)
           this.#halted()
         }),
     )
@@ -175,9 +176,10 @@ class SteppedWriter {
   async advance(job: (archive: Archive) => Promise<unknown>, steps: number): Promise<void> {
     do {
       const halted = new Promise<void>((resolve) => (this.#halted = resolve))
-      this.#resume?.()
+      // Newest first, so that concurrent accesses complete out of order.
+      this.#paused.pop()?.()
       this.#job ??= job(this.#archive).finally(() => (this.#job = undefined))
-      await Promise.race([halted, this.#job])
+      await Promise.race([this.#paused.length > 0 ? setImmediate() : halted, this.#job])
     } while (--steps > 0 && this.#job !== undefined)
   }
 }

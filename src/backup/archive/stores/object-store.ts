@@ -16,6 +16,8 @@ export interface StoredObject {
 export interface ObjectStore {
   /** The path or URL, for messages. Contains no secrets. */
   readonly location: string
+  /** How many objects are worth reading or deleting at a time. Default: 1. */
+  readonly concurrency?: number
   /**
    * Stores an object durably and atomically. Errors thrown by `content` propagate unchanged.
    *

@@ -20,6 +20,10 @@ export interface S3Options {
   /** A request fails if nothing is sent or received for this long. */
   readonly idleTimeoutMs?: number
   readonly clock?: Clock
+  /** The memory for the concurrent parts of an upload. Default and minimum: one part. */
+  readonly uploadBytes?: number | undefined
+  /** The same for a download. */
+  readonly downloadBytes?: number
 }
 
 export interface S3Request {

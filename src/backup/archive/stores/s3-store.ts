@@ -1,9 +1,11 @@
+import { setMaxListeners } from 'node:events'
 import { posix } from 'node:path'
 import { InvalidArgumentError } from '../../../common/errors.ts'
 import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
 import { parseDocument, S3Bucket, type S3Options, type S3Response } from './s3-bucket.ts'
 import { listAll, type Listing, type Page } from './s3-listing.ts'
 import { MIB } from '../../../common/units.ts'
+import { pipelined } from './pipelined.ts'
 
 /** Objects are transferred in parts of this size, which bounds memory use and the work lost when a connection drops. */
 const PART_BYTES = 8 * MIB
@@ -13,7 +15,10 @@ const MAX_PARTS = 10_000
 /** Stores objects under a path in a bucket on S3 or an S3-compatible service. */
 export class S3Store implements ObjectStore {
   readonly location: string
+  readonly concurrency = 16
   readonly #bucket: S3Bucket
+  readonly #uploadBytes: number
+  readonly #downloadBytes: number
   /** Empty, or ends in a slash. */
   readonly #prefix: string
 
@@ -28,6 +33,10 @@ export class S3Store implements ObjectStore {
     }
     this.location = `s3://${[bucket, ...path].join('/')}`
     this.#bucket = new S3Bucket(bucket, options)
+    this.#uploadBytes = options.uploadBytes ?? 0
+    this.#downloadBytes = options.downloadBytes ?? 0
+    // Each request in flight listens to the signal.
+    if (options.signal) setMaxListeners(4 * this.concurrency, options.signal)
     this.#prefix = path.map((name) => `${name}/`).join('')
   }
 
@@ -35,17 +44,24 @@ export class S3Store implements ObjectStore {
     const key = this.#prefix + name
     const parts: string[] = []
     let uploadId = ''
-    try {
-      for await (const { body, isLast } of partsOf(content, partBytes(estimatedBytes))) {
-        if (parts.length === 0 && isLast)
-          return void (await this.#bucket.send('PUT', key, { body, createsObject: true }))
-        if (parts.length === MAX_PARTS)
-          throw new InvalidArgumentError(`${this.location}/${name} is too large to upload.`)
-        uploadId ||= await this.#startUpload(key)
-        const partNumber = String(parts.length + 1)
-        const { headers } = await this.#bucket.send('PUT', key, { query: { partNumber, uploadId }, body })
-        parts.push(`<Part><PartNumber>${partNumber}</PartNumber><ETag>${headers.etag}</ETag></Part>`)
+    const send = async ({ number, body, isLast }: Part): Promise<string> => {
+      if (number === 1 && isLast) {
+        await this.#bucket.send('PUT', key, { body, createsObject: true })
+        return ''
       }
+      if (number > MAX_PARTS)
+        throw new InvalidArgumentError(`${this.location}/${name} is too large to upload.`)
+      // The first part is sent alone.
+      if (number === 1) uploadId = await this.#startUpload(key)
+      const query = { partNumber: String(number), uploadId }
+      const { headers } = await this.#bucket.send('PUT', key, { query, body })
+      return `<Part><PartNumber>${number}</PartNumber><ETag>${headers.etag}</ETag></Part>`
+    }
+    try {
+      const size = partBytes(estimatedBytes)
+      for await (const part of pipelined(partsOf(content, size), this.#uploadBytes / size, send))
+        parts.push(part)
+      if (parts.length === 1) return
       const body = Buffer.from(`<CompleteMultipartUpload>${parts.join('')}</CompleteMultipartUpload>`)
       const headers = { 'content-type': 'application/xml' }
       this.#document(
@@ -60,17 +76,32 @@ export class S3Store implements ObjectStore {
   }
 
   async *get(name: string): AsyncGenerator<Uint8Array> {
-    for (let offset = 0, size = Infinity; offset < size;) {
-      const { code, headers, body } = await this.#bucket.send('GET', this.#prefix + name, {
-        headers: { range: `bytes=${offset}-${offset + PART_BYTES - 1}` },
-        expected: ['NoSuchKey', 'InvalidRange'],
-      })
-      if (code === 'NoSuchKey') throw new MissingObjectError(this, name)
-      if (code === 'InvalidRange' || body.length === 0) return
-      yield body
-      offset += body.length
-      size = Number(headers['content-range']?.split('/')[1] ?? offset)
+    // The first response has the size, and is awaited before any other request is sent.
+    let size = Infinity
+    function* offsets(): Generator<number> {
+      for (let offset = 0; offset < size; offset += PART_BYTES) yield offset
     }
+    const readPart = async (start: number): Promise<Buffer[]> => {
+      const chunks: Buffer[] = []
+      // A server may return less than the range, or ignore it and return everything.
+      for (let offset = start; offset < Math.min(size, start + PART_BYTES);) {
+        const { code, headers, body } = await this.#bucket.send('GET', this.#prefix + name, {
+          headers: { range: `bytes=${offset}-${start + PART_BYTES - 1}` },
+          expected: ['NoSuchKey', 'InvalidRange'],
+        })
+        if (code === 'NoSuchKey') throw new MissingObjectError(this, name)
+        if (code === 'InvalidRange' || body.length === 0) {
+          size = Math.min(size, offset)
+          break
+        }
+        chunks.push(body)
+        offset += body.length
+        const total = Number(headers['content-range']?.split('/')[1] ?? 0)
+        size = body.length < total ? total : 0
+      }
+      return chunks
+    }
+    for await (const chunks of pipelined(offsets(), this.#downloadBytes / PART_BYTES, readPart)) yield* chunks
   }
 
   async list(dir: string): Promise<StoredObject[]> {
@@ -123,17 +154,21 @@ export function partBytes(estimatedBytes: number): number {
   return Math.max(PART_BYTES, Math.ceil((2 * estimatedBytes) / MAX_PARTS / MIB) * MIB)
 }
 
+interface Part {
+  readonly number: number
+  readonly body: readonly Uint8Array[]
+  readonly isLast: boolean
+}
+
 /** Splits content into one or more parts, without copying it. */
-async function* partsOf(
-  content: Content,
-  size: number,
-): AsyncGenerator<{ body: Uint8Array[]; isLast: boolean }> {
+async function* partsOf(content: Content, size: number): AsyncGenerator<Part> {
   let body: Uint8Array[] = []
   let room = size
+  let number = 1
   for await (let chunk of content) {
     while (chunk.length > room) {
       body.push(chunk.subarray(0, room))
-      yield { body, isLast: false }
+      yield { number: number++, body, isLast: false }
       chunk = chunk.subarray(room)
       body = []
       room = size
@@ -141,5 +176,5 @@ async function* partsOf(
     body.push(chunk)
     room -= chunk.length
   }
-  yield { body, isLast: true }
+  yield { number, body, isLast: true }
 }

@@ -28,7 +28,10 @@ const COMPACTION_WAIT_MS = 4000
 /** History that has no room is discarded once the archive has taken none of it for this many milliseconds. */
 const MAX_STALL_MS = 60_000
 
-export interface ArchiveManagerDeps extends Pick<ArchiverDeps, 'author' | 'clock' | 'logger'> {
+export interface ArchiveManagerDeps extends Pick<
+  ArchiverDeps,
+  'author' | 'clock' | 'logger' | 'uploadBytes'
+> {
   readonly replica: Replica
   readonly dataDir: string
   readonly maxJournalBytes: number

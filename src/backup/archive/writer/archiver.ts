@@ -41,6 +41,8 @@ export interface ArchiverDeps {
   readonly clock: Clock
   readonly logger: Logger
   readonly openStore: typeof openStore
+  /** The memory for the parts of an upload. Default: one part. */
+  readonly uploadBytes?: number
   readonly compression: Compression
   readonly cipher: Cipher
 }
@@ -180,8 +182,8 @@ export class Archiver {
 
   async #open(): Promise<Archive> {
     const { location, folder, recipients } = this.#settings
-    const { cipher, clock, compression, openStore, replica } = this.#deps
-    const store = await openStore(location, { signal: this.#signal })
+    const { cipher, clock, compression, openStore, replica, uploadBytes } = this.#deps
+    const store = await openStore(location, { signal: this.#signal, uploadBytes })
     // Finding credentials can hang or fail. That must not affect the status, and the writes report it anyway.
     const describe = async (): Promise<void> => void (this.#description = await store.describe!())
     if (store.describe)
