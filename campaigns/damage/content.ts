@@ -23,7 +23,7 @@ export function configFor(directory: string): NodeConfig {
 export async function load(directory: string, asLarge = false): Promise<LoadedReplica> {
   const config = configFor(directory)
   const disk = await NodeDisk.open(directory, asLarge ? { maxBufferBytes: 64 * 1024 } : {})
-  const summaries = asLarge ? { recentBytes: 0, maxFraction: 1 } : undefined
+  const summaries = asLarge ? { smallStoreBytes: 0, recentBytes: 0, maxFraction: 1 } : undefined
   return loadReplica(config, { disk, summaries, clock: systemClock(), logger: pino({ level: 'silent' }) })
 }
 

@@ -127,7 +127,10 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
     hasLargeValues: isPlain && Rng.of(seed, 'large values').chance(0.2),
     hasGuardedPuts: isPlain && Rng.of(seed, 'guarded puts').chance(0.25),
     busyShare: isPlain && Rng.of(seed, 'busy').chance(0.2) ? 0.9 : 0,
-    summaries: Rng.of(seed, 'summaries').pick([undefined, { recentBytes: 0, maxFraction: Infinity }]),
+    summaries: Rng.of(seed, 'summaries').pick([
+      undefined,
+      { smallStoreBytes: 0, recentBytes: 0, maxFraction: Infinity },
+    ]),
     history: historyOf(seed),
     clients,
     workers: rate === undefined ? usualWorkers : FIXED_RATE_WORKERS,

@@ -74,7 +74,7 @@ export async function* encodeBackup(
   yield encoder.begin(head)
   for await (const chunk of chunks) {
     await builder.add(chunk)
-    yield encoder.chunk(chunk)
+    yield* encoder.chunk(chunk)
     options.progress?.(builder.cursor!.bytes, builder.keys)
   }
   await builder.finish()

@@ -62,8 +62,9 @@ export class BackupEncoder {
     return this.#hashed(Buffer.concat([line, encodePart(PartType.Head, encodeChecked(head))]))
   }
 
-  chunk(bytes: Uint8Array): Uint8Array {
-    return this.#hashed(encodePart(PartType.Chunk, bytes))
+  /** Returns the part's header and the chunk itself. */
+  chunk(bytes: Uint8Array): Uint8Array[] {
+    return [this.#hashed(partHeader(PartType.Chunk, bytes)), this.#hashed(bytes)]
   }
 
   end(tally: BackupTally): Uint8Array {
@@ -71,17 +72,20 @@ export class BackupEncoder {
     return encodePart(PartType.Trailer, encodeChecked(trailer))
   }
 
-  #hashed(bytes: Buffer): Buffer {
+  #hashed(bytes: Uint8Array): Uint8Array {
     this.#hash.update(bytes)
     return bytes
   }
 }
 
 function encodePart(type: number, content: Uint8Array): Buffer {
-  const bytes = Buffer.allocUnsafe(PART_HEADER_BYTES + content.length)
+  return Buffer.concat([partHeader(type, content), content])
+}
+
+function partHeader(type: number, content: Uint8Array): Buffer {
+  const bytes = Buffer.allocUnsafe(PART_HEADER_BYTES)
   bytes[0] = type
   bytes.writeUInt32BE(content.length, 1)
-  bytes.set(content, PART_HEADER_BYTES)
   return bytes
 }
 
@@ -167,7 +171,7 @@ function verifyTrailer(content: Uint8Array, sha256: string, name: string): Backu
 /** Buffers a byte stream so that it can be read in slices of any length. */
 class ByteQueue {
   readonly #source: AsyncIterator<Uint8Array>
-  #chunks: Uint8Array[] = []
+  readonly #chunks: Uint8Array[] = []
   #length = 0
 
   constructor(source: AsyncIterable<Uint8Array>) {
@@ -176,20 +180,23 @@ class ByteQueue {
 
   /** Consumes the next `count` bytes. Returns undefined if fewer remain. */
   async take(count: number): Promise<Buffer | undefined> {
-    await this.#fill(count)
-    if (this.#length < count) return undefined
-    const all = this.#joined()
-    this.#chunks = all.length > count ? [all.subarray(count)] : []
+    const bytes = await this.peek(count)
+    if (bytes.length < count) return undefined
     this.#length -= count
-    return all.subarray(0, count)
+    let [used, rest] = [0, count]
+    while (rest > 0 && this.#chunks[used]!.length <= rest) rest -= this.#chunks[used++]!.length
+    this.#chunks.splice(0, used)
+    if (rest > 0) this.#chunks[0] = this.#chunks[0]!.subarray(rest)
+    return bytes
   }
 
   /** Returns the next `count` bytes (fewer at the end of the stream) without consuming them. */
   async peek(count: number): Promise<Buffer> {
     await this.#fill(count)
-    const all = this.#joined()
-    this.#chunks = [all]
-    return all.subarray(0, count)
+    const [first] = this.#chunks
+    if (first !== undefined && first.length >= count)
+      return Buffer.from(first.buffer, first.byteOffset, count)
+    return Buffer.concat(this.#chunks, Math.min(count, this.#length))
   }
 
   async #fill(count: number): Promise<void> {
@@ -199,11 +206,5 @@ class ByteQueue {
       this.#chunks.push(next.value)
       this.#length += next.value.length
     }
-  }
-
-  #joined(): Buffer {
-    const [first] = this.#chunks
-    if (first === undefined || this.#chunks.length > 1) return Buffer.concat(this.#chunks)
-    return Buffer.from(first.buffer, first.byteOffset, first.length)
   }
 }

@@ -1,15 +1,15 @@
 import { STORE_COMMANDS } from './commands/keys/store.ts'
-import { type Commands, group } from './run.ts'
+import { type Commands, group, type AddCommand } from './run.ts'
 
 /** The commands that connect to a running cluster. They are also available in the shell. */
 const CLIENT_COMMANDS: Commands = Object.freeze({
   ...group('Read and write keys:', STORE_COMMANDS),
   ...group('Bulk operations:', {
-    copy: async () => (await import('./commands/keys/copy.ts')).addCopy,
-    move: async () => (await import('./commands/keys/copy.ts')).addMove,
-    export: async () => (await import('./commands/keys/export.ts')).addExport,
-    import: async () => (await import('./commands/keys/import.ts')).addImport,
-    changes: async () => (await import('./commands/keys/changes.ts')).addChanges,
+    copy: async () => bulk((await import('./commands/keys/copy.ts')).addCopy),
+    move: async () => bulk((await import('./commands/keys/copy.ts')).addMove),
+    export: async () => bulk((await import('./commands/keys/export.ts')).addExport),
+    import: async () => bulk((await import('./commands/keys/import.ts')).addImport),
+    changes: async () => bulk((await import('./commands/keys/changes.ts')).addChanges),
   }),
   ...group('Coordinate programs:', {
     watch: async () => (await import('./commands/keys/watch.ts')).addWatch,
@@ -30,9 +30,9 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
     'log-level': async () => (await import('./commands/cluster/log-level.ts')).addLogLevel,
     compact: async () => (await import('./commands/keys/compact.ts')).addCompact,
     quota: async () => (await import('./commands/access/quota.ts')).addQuota,
-    archive: async () => (await import('./commands/backup/archive.ts')).addArchive,
-    backup: async () => (await import('./commands/backup/backup.ts')).addBackup,
-    follow: async () => (await import('./commands/cluster/follow.ts')).addFollow,
+    archive: async () => bulk((await import('./commands/backup/archive.ts')).addArchive),
+    backup: async () => bulk((await import('./commands/backup/backup.ts')).addBackup),
+    follow: async () => bulk((await import('./commands/cluster/follow.ts')).addFollow),
   }),
   ...group('Control access:', {
     auth: async () => (await import('./commands/access/access-control.ts')).addAuth,
@@ -51,8 +51,8 @@ export const COMMANDS: Commands = Object.freeze({
     cluster: async () => (await import('./commands/cluster/cluster.ts')).addCluster,
     certs: async () => (await import('./commands/access/certs.ts')).addCerts,
     keygen: async () => (await import('./commands/backup/keygen.ts')).addKeygen,
-    restore: async () => (await import('./commands/backup/restore.ts')).addRestore,
-    recover: async () => (await import('./commands/backup/recover.ts')).addRecover,
+    restore: async () => bulk((await import('./commands/backup/restore.ts')).addRestore),
+    recover: async () => bulk((await import('./commands/backup/recover.ts')).addRecover),
   }),
   ...group('Test the guarantees:', {
     check: async () => (await import('./commands/tools/check.ts')).addCheck,
@@ -64,3 +64,11 @@ export const COMMANDS: Commands = Object.freeze({
     completion: async () => (await import('./commands/tools/completion.ts')).completionCommand(COMMANDS),
   }),
 })
+
+/** Marks a command that may pass over a whole store. */
+function bulk(add: AddCommand): AddCommand {
+  return (program, invocation) => {
+    add(program, invocation)
+    program.commands.at(-1)!.hook('preAction', () => invocation.context.tuneHeap?.())
+  }
+}

@@ -154,7 +154,7 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
     const isVerified =
       summaries === undefined ||
       crashes!.isSuspect ||
-      (await disk.databaseBytes(state.stateDirectory)) <= summaries.recentBytes
+      (await disk.databaseBytes(state.stateDirectory)) <= summaries.smallStoreBytes
     if (!isVerified) await crashes!.increment()
     const states = new StateDirectories(disk, clock, state.stateDirectory, summaries)
     opened.unshift(states)

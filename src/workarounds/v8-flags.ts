@@ -1,6 +1,6 @@
 export { setFlagsFromString as setV8Flag } from 'node:v8'
 
-/** The V8 flags that every node sets itself, because `NODE_OPTIONS` does not allow them. */
+/** The V8 flags that nodes and bulk commands set themselves, because `NODE_OPTIONS` does not allow them. */
 export function v8Flags(v8Version: string): string[] {
   // If one burst of requests survives a garbage collection, V8 assumes that all later ones will too, and allocates them
   // in the old generation. There they keep their messages alive long after they finish.

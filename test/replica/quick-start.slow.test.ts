@@ -17,7 +17,7 @@ import { RowSummaries, type SummarySettings } from '../../src/storage/state/row-
 import { MemoryDisk } from '../support/memory-disk.ts'
 import { SimulatedCluster } from './support/simulated-cluster.ts'
 
-const LARGE: SummarySettings = { recentBytes: 0, maxFraction: Infinity }
+const LARGE: SummarySettings = { smallStoreBytes: 0, recentBytes: 0, maxFraction: Infinity }
 
 function load(
   disk: MemoryDisk,
@@ -180,7 +180,7 @@ describe('starting a large store', () => {
     const { loaded } = await filled()
     for (const [settings, isSummarized] of [
       [LARGE, true],
-      [{ ...LARGE, recentBytes: 2 ** 20 }, false],
+      [{ ...LARGE, smallStoreBytes: 2 ** 20 }, false],
     ] as const) {
       const { directory, restore } = await load(new MemoryDisk(), settings)
       const snapshot = (await loaded.directory.stateStore.snapshot(loaded.machine.liveRows()))!
@@ -202,7 +202,7 @@ describe('starting a large store', () => {
   })
 
   it('writes no summaries for a small store, or for small values', async () => {
-    for (const settings of [{ recentBytes: 2 ** 20 }, { maxFraction: 0.01 }]) {
+    for (const settings of [{ smallStoreBytes: 2 ** 20 }, { maxFraction: 0.01 }]) {
       const { loaded } = await filled({ ...LARGE, ...settings })
       assert.deepEqual(await recordsOf(loaded, Prefix.Summary), [])
     }

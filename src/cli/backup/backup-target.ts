@@ -13,6 +13,7 @@ import { resolveLink } from './files.ts'
 import { write, type CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { reasonOf } from '../../common/system-errors.ts'
+import { FileWriter } from './file-writer.ts'
 
 /** Interval between attempts to open a named pipe that has no reader yet. */
 const PIPE_POLL_MS = 100
@@ -23,9 +24,6 @@ const GROUP_READ_WRITE = 0o060
 /** A partial backup that has not been written to for this long is considered abandoned. */
 const ABANDONED_MS = 60 * 60_000
 
-/** A file is synced after this many bytes, because a large backlog would delay the syncs of a node on the same disk. */
-const SYNC_BYTES = 64 * 1024 * 1024
-
 /** Matches a path to one of this process's file descriptors. */
 const DESCRIPTOR_PATH = /^\/(?:dev|proc\/self)\/fd\/(\d+)$/
 
@@ -35,6 +33,7 @@ export interface BackupTarget {
   readonly isStandardOutput: boolean
   /** The directory that contains the file. Absent for a pipe or a device. */
   readonly directory?: string
+  /** The bytes must not be modified afterward. A failure may be reported only by a later call. */
   write(bytes: Uint8Array): Promise<void>
   /** Call when the backup is complete. Makes it durable and moves it to its final name. */
   finish(): Promise<void>
@@ -88,13 +87,14 @@ class FileTarget implements BackupTarget {
   readonly #partialPath: string
   readonly #file: FileHandle
   readonly #force: boolean
-  #unsyncedBytes = 0
+  readonly #writer: FileWriter
 
   private constructor(path: string, partialPath: string, file: FileHandle, force: boolean) {
     this.#path = path
     this.#partialPath = partialPath
     this.#file = file
     this.#force = force
+    this.#writer = new FileWriter(file)
   }
 
   static async open(path: string, force: boolean): Promise<FileTarget> {
@@ -112,17 +112,12 @@ class FileTarget implements BackupTarget {
   }
 
   write(bytes: Uint8Array): Promise<void> {
-    return this.#withWriteErrors(async () => {
-      for (let done = 0; done < bytes.length;) done += (await this.#file.write(bytes, done)).bytesWritten
-      if ((this.#unsyncedBytes += bytes.length) < SYNC_BYTES) return
-      this.#unsyncedBytes = 0
-      await this.#file.datasync()
-    })
+    return this.#withWriteErrors(() => this.#writer.write(bytes))
   }
 
   finish(): Promise<void> {
     return this.#withWriteErrors(async () => {
-      await this.#file.sync()
+      await this.#writer.finish()
       await this.#file.close()
       if (this.#force) await rename(this.#partialPath, this.#path)
       else await renameExclusive(this.#partialPath, this.#path)

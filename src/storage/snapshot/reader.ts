@@ -1,10 +1,9 @@
 import { checkSeal, decodeMeta, keyNumber, META_KEY, Prefix, prefixBytes } from '../../kv/layout.ts'
 import type { LiveRows } from '../../kv/rows/row-directory.ts'
-import type { DatabaseIterator, DatabaseRange, DatabaseSnapshot } from '../disk.ts'
+import type { DatabaseRange, DatabaseSnapshot } from '../disk.ts'
 import { ChunkWriter, initialCursor, decodeSnapshotMeta } from './chunk.ts'
 import type { SnapshotChunk, SnapshotCursor, SnapshotMeta, StateSnapshot } from './snapshot.ts'
-
-const PAGE_ROWS = 1000
+import { pagesOf } from '../database-pages.ts'
 
 /** Tracks a store's open snapshots. LevelDB cannot drop anything that was deleted after the oldest one was taken. */
 export class OpenSnapshots {
@@ -52,14 +51,9 @@ class StoreSnapshot implements StateSnapshot {
     open.count++
   }
 
-  async *chunks(from?: SnapshotCursor): AsyncGenerator<SnapshotChunk> {
+  chunks(from?: SnapshotCursor): AsyncGenerator<SnapshotChunk> {
     const start = from ?? initialCursor(this.meta)
-    const iterator = this.#rows.iterator(rangeFrom(start))
-    try {
-      yield* chunksOf(iterator, this.#liveRows, this.#lastRow, start)
-    } finally {
-      await iterator.close()
-    }
+    return chunksOf(this.#rows, this.#liveRows, this.#lastRow, start)
   }
 
   get blocksReclaim(): boolean {
@@ -79,16 +73,14 @@ function rangeFrom({ chunks, lastKey, valueOffset }: SnapshotCursor): DatabaseRa
 }
 
 async function* chunksOf(
-  iterator: DatabaseIterator,
+  rows: DatabaseSnapshot,
   liveRows: LiveRows,
   lastRow: number,
   start: SnapshotCursor,
 ): AsyncGenerator<SnapshotChunk> {
   let chunk = new ChunkWriter(start)
   let from = start.valueOffset
-  for (;;) {
-    const page = await iterator.nextv(PAGE_ROWS)
-    if (page.length === 0) break
+  for await (const page of pagesOf(rows, rangeFrom(start))) {
     for (const [key, value] of page) {
       // The builder writes this record itself, after all the others.
       if (META_KEY.every((byte, i) => byte === key[i]) && key.length === META_KEY.length) continue

@@ -5,7 +5,7 @@ import { BUCKET_ROWS, type LiveRows, type RowRanges } from '../../kv/rows/row-di
 import type { CheckpointChanges, StateChange } from '../../kv/types.ts'
 import { BrokenInvariantError } from '../../common/errors.ts'
 import { assert } from '../../raft/assert.ts'
-import type { Database, DatabaseBatch, DatabaseOptions, DatabaseRange, Disk } from '../disk.ts'
+import type { Database, DatabaseBatch, DatabaseOptions, Disk } from '../disk.ts'
 import { openSnapshot, OpenSnapshots } from '../snapshot/reader.ts'
 import type { StateSnapshot } from '../snapshot/snapshot.ts'
 import { NewSummaries, RowSummaries, type SummarySettings, type NewSummary } from './row-summaries.ts'
@@ -13,6 +13,7 @@ import type { StateStore } from './state-store.ts'
 import { numberedKey, Prefix, decodeMeta, META_KEY, keyNumber } from '../../kv/layout.ts'
 import { MIB } from '../../common/units.ts'
 import { RowReader } from '../../kv/rows/change.ts'
+import { pagesOf } from '../database-pages.ts'
 
 /**
  * Rows arrive in order, so a larger write buffer would not save LevelDB any merging. The block cache is not used for
@@ -23,8 +24,6 @@ const OPTIONS = { writeBufferSize: 4 * 1024 * 1024, cacheSize: 4 * 1024 * 1024 }
 /** How much of a batch is built per event loop turn, which takes a small fraction of a millisecond. */
 const SLICE_CHANGES = 100
 const SLICE_BYTES = 128 * 1024
-
-const PAGE_ROWS = 1000
 
 /** Sorts after all keys. */
 const END_KEY = Buffer.of(0xff)
@@ -120,7 +119,7 @@ export class LevelStateStore implements StateStore {
     await batch.write(false)
     if (summaries === undefined || summaries.bytes === 0) return
     const isLast = changes.at(-1)?.[0][0] === Prefix.Meta
-    const isWanted = isLast && (this.hasSummaries || summaries.rowBytes > settings!.recentBytes)
+    const isWanted = isLast && (this.hasSummaries || summaries.rowBytes > settings!.smallStoreBytes)
     if (!isWanted && summaries.bytes < OPTIONS.writeBufferSize) return
     // A table with both summaries and rows would overlap all the others.
     await this.#flushMemtable()
@@ -193,7 +192,7 @@ export class LevelStateStore implements StateStore {
 
   async summarize(rows: RowRanges): Promise<boolean> {
     const [summaries, settings] = [this.#summaries!, this.#options.summaries]
-    if (settings === undefined || rows.between(0, MAX_ROW_NUMBER) <= settings.recentBytes) return false
+    if (settings === undefined || rows.between(0, MAX_ROW_NUMBER) <= settings.smallStoreBytes) return false
     while (this.#checkpoint !== undefined) await this.#checkpoint
     const meta = this.get(META_KEY)
     if (!summaries.begin(rows, meta === undefined ? 0 : decodeMeta(meta).lastRow, settings)) return false
@@ -244,27 +243,6 @@ export class LevelStateStore implements StateStore {
   #requireDatabase(): Database {
     if (this.#database === undefined) throw new BrokenInvariantError('The state store is not open')
     return this.#database
-  }
-}
-
-async function* pagesOf(
-  database: Database,
-  range: DatabaseRange,
-): AsyncGenerator<[Uint8Array, Uint8Array][]> {
-  const iterator = database.iterator(range)
-  // The next page is read while the caller works on this one.
-  let next = iterator.nextv(PAGE_ROWS)
-  try {
-    for (;;) {
-      const page = await next
-      if (page.length === 0) return
-      next = iterator.nextv(PAGE_ROWS)
-      next.catch(() => {})
-      yield page
-    }
-  } finally {
-    await next.catch(() => {})
-    await iterator.close()
   }
 }
 
@@ -400,20 +378,10 @@ export async function rollBackUnfinished(database: Database): Promise<void> {
   const lastRow = meta === undefined ? 0 : decodeMeta(meta).lastRow
   const batch = database.batch()
   let found = false
-  const iterator = database.iterator({
-    gt: numberedKey(Prefix.Row, lastRow),
-    lte: numberedKey(Prefix.Row, Number.MAX_SAFE_INTEGER),
-    keysOnly: true,
-  })
-  try {
-    for (;;) {
-      const page = await iterator.nextv(PAGE_ROWS)
-      if (page.length === 0) break
-      found = true
-      for (const [key] of page) batch.del(key)
-    }
-  } finally {
-    await iterator.close()
+  const range = { gt: numberedKey(Prefix.Row, lastRow), lte: numberedKey(Prefix.Row, MAX_ROW_NUMBER) }
+  for await (const page of pagesOf(database, { ...range, keysOnly: true })) {
+    found = true
+    for (const [key] of page) batch.del(key)
   }
   if (found) await batch.write({ sync: true })
 }

@@ -6,14 +6,17 @@ import type { StateChange } from '../../kv/types.ts'
 import { type Reader, Writer } from '../../wire/encoding/protobuf.ts'
 
 export interface SummarySettings {
-  /** A store of up to this many bytes has no summaries. In a larger one, this many of the newest may lack them. */
+  /** A store of up to this many bytes has no summaries. */
+  readonly smallStoreBytes: number
+  /** In a larger one, this many of the newest bytes may lack them. */
   readonly recentBytes: number
   /** A summary is not stored if it is larger than this fraction of its rows, which are then quick to read anyway. */
   readonly maxFraction: number
 }
 
 export const SUMMARY_SETTINGS: SummarySettings = Object.freeze({
-  recentBytes: 256 * 2 ** 20,
+  smallStoreBytes: 256 * 2 ** 20,
+  recentBytes: 16 * 2 ** 20,
   maxFraction: 0.3,
 })
 

@@ -80,7 +80,7 @@ describe('a backup of a newer cluster', () => {
     const uncounted: Uint8Array[] = []
     for await (const part of readParts(Readable.from([readFileSync(file)]), file)) {
       if (part.type === 'head') uncounted.push(encoder.begin({ ...part.head, uncounted: true }))
-      else if (part.type === 'chunk') uncounted.push(encoder.chunk(part.chunk))
+      else if (part.type === 'chunk') uncounted.push(...encoder.chunk(part.chunk))
       else uncounted.push(encoder.end({ ...part.tally, keys: 0, sessions: 0 }))
     }
     writeFileSync(file, Buffer.concat(uncounted))
