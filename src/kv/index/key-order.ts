@@ -109,16 +109,16 @@ export class KeyOrder {
     }
   }
 
-  /** Records that a listed key was deleted or recreated. */
-  changed(key: Uint8Array, exists: boolean, revision: number): void {
+  /** Records that `count` keys in the block of a listed key were deleted or recreated. */
+  changed(key: Uint8Array, exists: boolean, revision: number, count = 1): void {
     const block = this.#blocks[this.#blockOf(key)]!
-    block.liveKeys += exists ? 1 : -1
+    block.liveKeys += exists ? count : -count
     if (revision > block.stableSince) block.stableSince = revision
-    this.#liveKeys += exists ? 1 : -1
+    this.#liveKeys += exists ? count : -count
   }
 
   /**
-   * The cells of the keys in a range, in ascending or descending order. They are yielded in arrays, because yielding
+   * The cells of the keys in a range, in ascending or descending order. Each array is from one block: yielding
    * them one by one would take as long as the rest of the read. Nothing may be added or removed during the iteration.
    *
    * @param includeDeleted include the cells of deleted keys. If false, blocks with only deleted keys are skipped at

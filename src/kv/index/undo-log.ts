@@ -66,10 +66,10 @@ export class UndoLog {
    * @returns a reference to the new record, to pass as `older` next time
    */
   push(cell: number, location: number, revision: number, older: number): number {
-    // Skip the number whose reference would be 0, which means no record.
-    if (this.#end % WRAP === 0) this.#write(0, 0, revision, 0)
+    // Skip the number whose reference would be 0, which means no record. `% WRAP` would be a slow float division.
+    if (this.#end >>> 0 === 0) this.#write(0, 0, revision, 0)
     this.#write(cell, location, revision, older)
-    return (this.#end - 1) % WRAP
+    return (this.#end - 1) >>> 0
   }
 
   #write(cell: number, location: number, revision: number, older: number): void {
