@@ -12,9 +12,9 @@ export interface CommandCost {
 }
 
 /** Runs a `balsa` command, and returns its duration and peak memory. Throws its error output if it fails. */
-export async function runBalsa(args: readonly string[]): Promise<CommandCost> {
+export async function runBalsa(args: readonly string[], cli = CLI): Promise<CommandCost> {
   const startedAt = performance.now()
-  const child = spawn(process.env.BALSA_NODE ?? process.execPath, [CLI, ...args], {
+  const child = spawn(process.env.BALSA_NODE ?? process.execPath, [cli, ...args], {
     stdio: ['ignore', 'ignore', 'pipe'],
   })
   let output = ''

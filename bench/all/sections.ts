@@ -59,6 +59,7 @@ export const SECTIONS: readonly Section[] = Object.freeze([
   conditions('wear', 40),
   conditions('reconnect', 100),
   conditions('growth', 1000),
+  { name: 'links', seconds: 600, needsEtcd: true, measure: links },
   { name: 'recovery', seconds: 300, diskBytes: 5 * diskBytesOf(RECOVERED_STORE), measure: recovery },
   { name: 'large', seconds: 960, diskBytes: diskBytesOf(LARGE_STORE), measure: large },
 ])
@@ -145,6 +146,13 @@ function conditions(part: Part, seconds: number): Section {
     return { markdown: conditionsTable(result!) }
   }
   return { name: part, seconds, needsEtcd: true, measure }
+}
+
+async function links({ programs, quick, previous }: Context): Promise<Measurement> {
+  const contestant = previous ? ['--contestant', `${previous.version}=${previous.dir}`] : []
+  const args = ['--keys', quick ? '1000' : '50000', ...contestant]
+  const [result] = await programs.run<Measurement>('bench/links/main.ts', args)
+  return result!
 }
 
 async function recovery({ programs, quick }: Context): Promise<Measurement> {

@@ -12,6 +12,7 @@ export const BENCHMARKS = {
   availability: ['bench/availability/main.ts', 'how long writes stop after a fault'],
   failover: ['bench/failover/main.ts', "errors and latency of etcd's clients when a node fails or is slow"],
   conditions: ['bench/conditions/main.ts', 'regions, packet loss, slow disks and many clients, beside etcd'],
+  links: ['bench/links/main.ts', 'bulk transfers on loopback and over a round trip of 30 ms'],
   watches: ['bench/watches.ts', 'event latency with 100,000 watches'],
   profile: ['bench/profile/main.ts', 'CPU profile of the leader under load'],
   echo: ['bench/echo/main.ts', 'cost of an empty gRPC call'],
