@@ -254,6 +254,16 @@ export const BUFFERS = {
     copies: ALWAYS,
     whenFull: 'Streams with a backlog wait.',
   },
+  // A standby accepts no writes of keys, so this takes the place of `waitingWrites`.
+  standbyChanges: {
+    holds: "a standby's changes from a Balsa source",
+    divisor: 32,
+    minimum: 'none',
+    maxBytes: 64 * MIB,
+    part: 'runtime',
+    copies: 'shared',
+    whenFull: 'Reading waits.',
+  },
   archiveJournal: {
     holds: 'the archive journal',
     divisor: 32,

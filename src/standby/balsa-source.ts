@@ -16,6 +16,7 @@ import { inBatches } from './batches.ts'
 import type { Head, Source } from './source.ts'
 import { queryTimes, type TimedEntry } from '../client/keys/times.ts'
 import { spanOf, type TimeSpan } from '../wire/keys/times.ts'
+import { growingPages } from '../client/keys/page-growth.ts'
 
 /**
  * Another Balsa cluster, read through the ordinary client. It may therefore run an older release, and read permission
@@ -26,9 +27,17 @@ export class BalsaSource implements Source {
   readonly #client: BalsaClient
   readonly #range: { readonly prefix: Uint8Array }
   readonly #clock: Clock
+  readonly #bufferBytes: number
 
   /** Takes ownership of the client: `close` closes it. */
-  constructor(client: BalsaClient, prefix: Uint8Array, clock: Clock, quotas?: Source['quotas']) {
+  constructor(
+    client: BalsaClient,
+    prefix: Uint8Array,
+    clock: Clock,
+    quotas?: Source['quotas'],
+    bufferBytes = Infinity,
+  ) {
+    this.#bufferBytes = bufferBytes
     this.quotas = quotas
     this.#client = client
     this.#range = { prefix }
@@ -43,11 +52,13 @@ export class BalsaSource implements Source {
   }
 
   async *entries(revision: number): AsyncIterable<KeyEntry> {
-    for await (const entry of this.#client.scan(this.#range, { revision })) yield keyEntryOf(entry)
+    const options = { revision, ...growingPages(this.#clock) }
+    for await (const entry of this.#client.scan(this.#range, options)) yield keyEntryOf(entry)
   }
 
   async *changesAfter(after: number): AsyncIterable<readonly RevisionRecord[]> {
     const watch = this.#client.watch(this.#range, { fromRevision: after + 1, times: true })
+    watch.maxBufferedBytes = this.#bufferBytes
     // Without an identity, the client would resume on any cluster with the same name, and that cluster would go
     // unverified.
     if (clusterOf(this.#client).identity === undefined) closeOnDisconnect(watch)

@@ -19,8 +19,16 @@ import { loadPackage } from '../workarounds/load-package.ts'
 import { status } from '../rpc/status.ts'
 import type { StreamStatus } from '../rpc/message-stream.ts'
 
-/** The default timeout for a call, in milliseconds. */
-const DEFAULT_TIMEOUT_MS = 8000
+/**
+ * grpc-js has fixed windows, and on a slow link a call waits behind a whole one. Pages therefore have their own
+ * connection. The watch stays with the small calls, whose timeouts reveal that its connection is dead.
+ */
+const CHANNELS = Object.freeze({
+  main: { windowBytes: 512 * 1024, timeoutMs: 8000 },
+  bulk: { windowBytes: 8 * 1024 * 1024, timeoutMs: 60_000 },
+})
+
+type ChannelName = keyof typeof CHANNELS
 
 /** The pause after `too many requests`, which comes without a hint, in milliseconds. */
 const RATE_LIMIT_PAUSE_MS = 250
@@ -36,7 +44,7 @@ const CHANNEL_OPTIONS = Object.freeze({
 /** A connection to one etcd member. It authenticates automatically, and calls fail with Balsa errors. */
 export class EtcdConnection {
   readonly #address: string
-  readonly #client: Client
+  readonly #clients: Readonly<Record<ChannelName, Client>>
   readonly #login: SourceAccess['login']
   readonly #clock: Clock
   readonly #calls = new Set<{ cancel(): void }>()
@@ -55,22 +63,28 @@ export class EtcdConnection {
         })
       : credentials.createInsecure()
     this.#address = address
-    this.#client = new Client(`dns:${address}`, security, { ...CHANNEL_OPTIONS, ...nameOverride })
+    const open = (channel: ChannelName): Client =>
+      new Client(`dns:${address}`, security, {
+        ...CHANNEL_OPTIONS,
+        ...nameOverride,
+        'grpc-node.flow_control_window': CHANNELS[channel].windowBytes,
+      })
+    this.#clients = { main: open('main'), bulk: open('bulk') }
     this.#login = login
     this.#clock = clock
   }
 
   /** Calls a unary method, such as `KV.Range`. */
-  async unary<Response>(method: string, request: object, timeoutMs = DEFAULT_TIMEOUT_MS): Promise<Response> {
+  async unary<Response>(method: string, request: object, channel: ChannelName = 'main'): Promise<Response> {
     const login = this.#getToken()
     const token = await login
     try {
-      return await this.#call(method, request, token, timeoutMs)
+      return await this.#call(method, request, token, channel)
     } catch (error) {
       if (token === undefined || !(error instanceof UnauthenticatedError)) throw error
       // The token has expired. Concurrent calls that notice this share one new token.
       if (this.#token === login) this.#token = undefined
-      return this.#call(method, request, await this.#getToken(), timeoutMs)
+      return this.#call(method, request, await this.#getToken(), channel)
     }
   }
 
@@ -82,7 +96,12 @@ export class EtcdConnection {
   }> {
     const { path, requestSerialize, responseDeserialize } = methodOf('Watch.Watch')
     const metadata = metadataOf(await this.#getToken())
-    const stream = this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata)
+    const stream = this.#clients.main.makeBidiStreamRequest(
+      path,
+      requestSerialize,
+      responseDeserialize,
+      metadata,
+    )
     this.#calls.add(stream)
     // Canceling also emits an error, possibly after the reader has gone.
     stream.on('error', () => this.#calls.delete(stream))
@@ -96,7 +115,7 @@ export class EtcdConnection {
   /** Fails all calls in flight. */
   close(): void {
     for (const call of this.#calls) call.cancel()
-    this.#client.close()
+    for (const client of Object.values(this.#clients)) client.close()
   }
 
   async *#read<Response>(stream: ClientDuplexStream<unknown, unknown>): AsyncIterable<Response> {
@@ -115,9 +134,7 @@ export class EtcdConnection {
     if (this.#login === undefined) return undefined
     const request = { name: this.#login.user, password: this.#login.password }
     try {
-      return (
-        await this.#call<{ token: string }>('Auth.Authenticate', request, undefined, DEFAULT_TIMEOUT_MS)
-      ).token
+      return (await this.#call<{ token: string }>('Auth.Authenticate', request, undefined, 'main')).token
     } catch (error) {
       const { cause } = error as { cause?: ServiceError }
       if (cause?.details === errors.authNotEnabled.message) return undefined
@@ -130,11 +147,11 @@ export class EtcdConnection {
     method: string,
     request: object,
     token: string | undefined,
-    timeoutMs: number,
+    channel: ChannelName,
   ): Promise<Response> {
     for (;;) {
       try {
-        return await this.#attempt(method, request, token, timeoutMs)
+        return await this.#attempt(method, request, token, channel)
       } catch (error) {
         if (!isRateLimited(error)) throw error
         await sleep(this.#clock, RATE_LIMIT_PAUSE_MS)
@@ -146,17 +163,17 @@ export class EtcdConnection {
     method: string,
     request: object,
     token: string | undefined,
-    timeoutMs: number,
+    channel: ChannelName,
   ): Promise<Response> {
     const { path, requestSerialize, responseDeserialize } = methodOf(method)
     return new Promise((resolve, reject) => {
-      const call = this.#client.makeUnaryRequest(
+      const call = this.#clients[channel].makeUnaryRequest(
         path,
         requestSerialize,
         responseDeserialize,
         request,
         metadataOf(token),
-        { deadline: timeOfDay() + timeoutMs },
+        { deadline: timeOfDay() + CHANNELS[channel].timeoutMs },
         (error, response) => {
           this.#calls.delete(call)
           if (error) reject(this.#translateError(error))

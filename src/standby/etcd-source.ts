@@ -8,9 +8,10 @@ import { inBatches } from './batches.ts'
 import { EtcdConnection } from './etcd-connection.ts'
 import { keyEntryOf, type KeyValue, revisionsIn, type WatchResponse } from './etcd-events.ts'
 import type { SourceAccess, Head, Source } from './source.ts'
+import { readAhead } from '../common/read-ahead.ts'
 
 /** etcd limits a page only by key count, so the limit starts small and adapts to the size of the previous page. */
-const PAGE = Object.freeze({ initialKeys: 32, maxKeys: 10_000, bytes: 4 * 1024 * 1024, timeoutMs: 60_000 })
+const PAGE = Object.freeze({ initialKeys: 32, maxKeys: 10_000, bytes: 4 * 1024 * 1024 })
 /** The maximum number of concurrent lease lookups. Each lease needs its own call. */
 const LEASE_CONCURRENCY = 64
 /** The interval between progress requests on a watch, in milliseconds. */
@@ -50,10 +51,14 @@ export class EtcdSource implements Source {
   }
 
   async *entries(revision: number): AsyncIterable<KeyEntry> {
+    for await (const page of readAhead(this.#pages(revision))) yield* page
+  }
+
+  async *#pages(revision: number): AsyncIterable<KeyEntry[]> {
     let { key } = this.#range
     for (let limit: number = PAGE.initialKeys; ;) {
       const { kvs, more } = await this.#page(key, revision, limit)
-      yield* kvs.map(keyEntryOf)
+      yield kvs.map(keyEntryOf)
       if (!more) return
       key = keyAfter(kvs.at(-1)!.key)
       const bytes = kvs.reduce((sum, kv) => sum + kv.key.length + kv.value.length, 0)
@@ -132,7 +137,7 @@ export class EtcdSource implements Source {
   async #page(key: Uint8Array, revision: number, limit: number): Promise<RangeResponse> {
     const member = await this.#member()
     try {
-      return await member.unary('KV.Range', { ...this.#range, key, revision, limit }, PAGE.timeoutMs)
+      return await member.unary('KV.Range', { ...this.#range, key, revision, limit }, 'bulk')
     } catch (error) {
       if (!(error instanceof ResourceExhaustedError) || limit === 1) throw error
       return this.#page(key, revision, Math.ceil(limit / 8))

@@ -9,6 +9,7 @@ import { EtcdSource } from './etcd-source.ts'
 import { BalsaSource } from './balsa-source.ts'
 import { BalsaClient } from '../client/client.ts'
 import { listLimits } from '../client/admin/operator-call.ts'
+import { bufferBytes } from '../config/memory-buffers.ts'
 
 /** The scheme of an etcd endpoint. `etcds` uses TLS. */
 const ETCD_SCHEME = /^etcds?:\/\//
@@ -35,7 +36,7 @@ export async function openSource(
   const quotas = async () =>
     (await listLimits({ ...access, tls, timeoutMs: QUOTAS_TIMEOUT_MS })).quotas.map(({ quota }) => quota)
   const client = new BalsaClient({ ...access, name: 'balsa standby', waitForRateLimit: true })
-  return new BalsaSource(client, prefix, clock, quotas)
+  return new BalsaSource(client, prefix, clock, quotas, bufferBytes('standbyChanges', config))
 }
 
 function etcdAddressOf(endpoint: string): string {

@@ -34,6 +34,7 @@ import { checkAt, readWithTimes, type TimesOptions, type TimesSource } from '../
 import { withTtl } from '../keys/ttl.ts'
 import { isPaced } from './pacing.ts'
 import { definitionOf } from '../../wire/commands/table.ts'
+import { PAGE_SIZER } from '../keys/page-growth.ts'
 
 /**
  * Lists all option names of a call. The type catches any omission, which would make `checkOptions` reject a valid
@@ -67,7 +68,7 @@ const ONE_KEY_OPTIONS = {
 }
 const READ = { ...SHARED, revision: true, at: true, times: true } as const
 const READ_OPTIONS = namesOf<ReadOptions>(READ)
-const SCAN_OPTIONS = namesOf<ScanOptions>({
+const SCAN_OPTIONS = namesOf<Omit<ScanOptions, typeof PAGE_SIZER>>({
   limit: true,
   reverse: true,
   keysOnly: true,
@@ -264,6 +265,7 @@ export class Requests {
       reverse = false,
       keysOnly = false,
       pageSize,
+      [PAGE_SIZER]: sizer,
       ...readOptions
     } = checkOptions(options, SCAN_OPTIONS) ?? {}
     const query = {
@@ -299,6 +301,7 @@ export class Requests {
       limit === undefined ? Infinity : checkCount('limit', limit),
       revision,
       convert,
+      sizer,
     )
   }
 

@@ -6,6 +6,7 @@ import type { KeyEntry } from '../../wire/types.ts'
 import { type Bytes, checkOptions, lookupKey, type ReadOptions, type SizeLimits } from '../calls/arguments.ts'
 import { InvalidArgumentError } from '../../common/errors.ts'
 import { collect } from '../calls/listing.ts'
+import type { PAGE_SIZER, PageSizer } from './page-growth.ts'
 
 /** @internal */
 export { keyAfter } from '../../wire/keys/range.ts'
@@ -30,6 +31,8 @@ export interface ScanOptions extends ReadOptions {
   readonly keysOnly?: boolean | undefined
   /** Maximum number of entries per request. Default: 1000. */
   readonly pageSize?: number | undefined
+  /** @internal */
+  readonly [PAGE_SIZER]?: PageSizer
 }
 
 export const RANGE_FIELDS = ['key', 'prefix', 'from', 'to'] as const
@@ -98,6 +101,7 @@ export class PagedScan<Item> implements Scan<Item> {
   readonly #query: RangeQuery
   readonly #limit: number
   readonly #convert: (entry: KeyEntry) => Item
+  readonly #sizer: PageSizer | undefined
   #revision: number
 
   /**
@@ -112,7 +116,9 @@ export class PagedScan<Item> implements Scan<Item> {
     limit: number,
     revision: number,
     convert: (entry: KeyEntry) => Item,
+    sizer?: PageSizer,
   ) {
+    this.#sizer = sizer
     this.#read = read
     this.#query = query
     this.#limit = limit
@@ -135,6 +141,7 @@ export class PagedScan<Item> implements Scan<Item> {
       remaining -= entries.length
       const last = entries.at(-1)
       query = rest?.more && remaining > 0 && last !== undefined ? rangeAfter(query!, last) : undefined
+      if (query && this.#sizer) query = { ...query, limit: await this.#sizer(this.#query.limit) }
       page = query && this.#fetchPage(query, remaining)
       // The loop may end before it awaits this page.
       page?.catch(() => {})

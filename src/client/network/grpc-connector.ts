@@ -18,6 +18,9 @@ import { unaryCall } from './unary-call.ts'
 /** Detects a dead watch connection, so that the next watch does not reuse it. */
 const WATCH_KEEPALIVE = { everyMs: 5000, timeoutMs: 5000, clock: systemClock() }
 
+/** Calls and watches never pause their streams, so a wide window takes no memory. */
+const MAX_WINDOW_BYTES = 8 * 1024 * 1024
+
 /**
  * Connects to nodes over gRPC.
  *
@@ -30,7 +33,7 @@ export function grpcConnector(
   hosts = new Hosts(),
 ): Connector {
   const dial = { hosts, tls, headers: headers ?? {} }
-  const options = { ...dial, background: true }
+  const options = { ...dial, background: true, maxWindowBytes: MAX_WINDOW_BYTES }
   const watches = new WatchStreams({ ...options, keepalive: WATCH_KEEPALIVE })
   const demote = (endpoint: string): void => hosts.demote(splitAddress(endpoint).host)
   return {

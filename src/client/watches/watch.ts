@@ -182,6 +182,10 @@ function checkSilence(timeoutMs = DEFAULT_SILENCE_MS): number {
 /** Receiving stops while more than this many changes are buffered for the caller. */
 const MAX_BUFFERED_CHANGES = 10_000
 
+function bytesOf(events: readonly WatchEvent[]): number {
+  return events.reduce((sum, { entry }) => sum + entry.key.length + entry.value.length, 0)
+}
+
 export interface WatchDeps {
   readonly namespace: Namespace
   readonly runtime: Runtime
@@ -211,6 +215,9 @@ export class Watch implements AsyncIterable<WatchedChange> {
   /** Changes buffered for the caller, grouped by revision. */
   readonly #buffer: (readonly WatchEvent[])[] = []
   #bufferedCount = 0
+  #bufferedBytes = 0
+  /** @internal Receiving also stops while the buffered keys and values are larger than this. */
+  maxBufferedBytes = Infinity
   #subscription: Subscription | undefined
   /** The revision that the caller is processing, or 0. */
   #currentRevision = 0
@@ -309,7 +316,12 @@ export class Watch implements AsyncIterable<WatchedChange> {
         if (events !== undefined) {
           this.#currentRevision = events[0]!.entry.modRevision
           this.#bufferedCount -= events.length
-          if (this.#bufferedCount <= MAX_BUFFERED_CHANGES / 2) this.#subscription!.feed.resume()
+          this.#bufferedBytes -= bytesOf(events)
+          if (
+            this.#bufferedCount <= MAX_BUFFERED_CHANGES / 2 &&
+            this.#bufferedBytes <= this.maxBufferedBytes / 2
+          )
+            this.#subscription!.feed.resume()
           yield events.map(convert)
           this.#currentRevision = 0
         } else if (this.#ended === undefined) {
@@ -352,12 +364,13 @@ export class Watch implements AsyncIterable<WatchedChange> {
     if (events[0]!.entry.modRevision < this.#subscription!.from) return
     this.#buffer.push(events)
     this.#bufferedCount += events.length
+    this.#bufferedBytes += bytesOf(events)
     this.#wake?.()
   }
 
   /** @internal */
   get isBehind(): boolean {
-    return this.#bufferedCount > MAX_BUFFERED_CHANGES
+    return this.#bufferedCount > MAX_BUFFERED_CHANGES || this.#bufferedBytes > this.maxBufferedBytes
   }
 
   /** @internal */

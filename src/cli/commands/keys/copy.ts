@@ -16,6 +16,8 @@ import type { If, Operation } from '../../../client/keys/transaction.ts'
 import { TimeoutError } from '../../../common/errors.ts'
 import { KeyWarning } from '../../output/key-names.ts'
 import { expiringAmong, ignoreEndedLease, type KeepTtlFlag, latest, liveLeases } from './lifetimes.ts'
+import { forLater } from '../../../common/read-ahead.ts'
+import { mayReadExtra } from './extra-reads.ts'
 
 interface CopyFlags extends NotationFlags, KeepTtlFlag {
   readonly overwrite?: boolean
@@ -235,6 +237,7 @@ class Relocator {
     (keys) => `${keys} will no longer expire, because the source has no TTL or lease`,
   )
   readonly #ended = new KeyWarning((keys) => `skipped ${keys} whose lease ended during the copy`)
+  #prefetched: { readonly start: Uint8Array; readonly batch: Promise<Batch> } | undefined
 
   constructor(call: Call, mapper: PrefixMapper, options: RelocatorOptions) {
     this.#call = call
@@ -252,6 +255,7 @@ class Relocator {
     let start: Uint8Array | undefined = this.#mapper.from
     while (start !== undefined) {
       const batch: Batch = await this.#read(start, MAX_BATCH_KEYS, revision)
+      await this.#prefetchAfter(batch)
       await this.#mapKeys(batch.entries)
       yield { keys: batch.entries.length, bytes: batch.bytes, revision: batch.revision }
       revision = batch.revision
@@ -278,6 +282,8 @@ class Relocator {
         isMove ? undefined : checkedRevision,
         checkedRevision,
       )
+      // A move needs current values, and smaller batches are a sign of conflicts.
+      if (!isMove && maxKeys === MAX_BATCH_KEYS) await this.#prefetchAfter(batch)
       if (batch.entries.length > 0) {
         const result = await this.#writeBatch(batch).catch(ignoreEndedLease)
         if (result === undefined) {
@@ -300,6 +306,12 @@ class Relocator {
       await warning.print(this.#call.invocation.context)
   }
 
+  /** Starts reading the next full batch at the same revision. */
+  async #prefetchAfter({ next, revision }: Batch): Promise<void> {
+    if (next === undefined || !(await mayReadExtra(this.#call).catch(() => false))) return
+    this.#prefetched = { start: next, batch: forLater(this.#read(next, MAX_BATCH_KEYS, revision)) }
+  }
+
   /**
    * Reads as many entries from `start` as fit in one transaction.
    *
@@ -314,6 +326,9 @@ class Relocator {
   ): Promise<Batch> {
     const { calls, stop } = this.#options
     stop.throwIfAborted()
+    const prefetched = this.#prefetched
+    this.#prefetched = undefined
+    if (prefetched?.start === start) return await prefetched.batch
     const limit = maxKeys + 1
     const range = { from: start, to: this.#end }
     const scan = this.#call.client.scan(range, { ...calls, revision, limit, pageSize: limit })

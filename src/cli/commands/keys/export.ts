@@ -9,6 +9,7 @@ import { withClient, type Call } from '../../with-client.ts'
 import type { ReadOptions } from '../../../client/calls/arguments.ts'
 import { addAsOfOptions, asOf, type AsOfFlags } from './as-of.ts'
 import { inBatches, type KeepTtlFlag, liveLeases } from './lifetimes.ts'
+import { longScan } from './extra-reads.ts'
 
 interface ExportFlags extends AsOfFlags, KeepTtlFlag {
   readonly force?: boolean
@@ -51,7 +52,7 @@ async function exportTo(
   let keys = 0
   let bytes = 0
   try {
-    for await (const entries of inBatches(client.scan({ prefix }, readOptions))) {
+    for await (const entries of inBatches(client.scan({ prefix }, { ...readOptions, ...longScan(call) }))) {
       const leases = keepTtl ? await liveLeases(entries, call) : undefined
       const lines = entries.map((entry) =>
         records.line(entry, entry.lease !== undefined, leases?.get(entry.lease ?? '')),

@@ -30,6 +30,7 @@ import {
 } from '../../output/revision-times.ts'
 import { addAsOfOptions, asOf, type AsOf, type AsOfFlags } from './as-of.ts'
 import { inBatches, liveLeases } from './lifetimes.ts'
+import { longScan } from './extra-reads.ts'
 
 const TAB = Buffer.from('\t')
 const NEWLINE = Buffer.from('\n')
@@ -116,7 +117,7 @@ async function printRange(
     const state = await asOf(flags, call)
     const found = client.scan(
       { prefix: decode(prefix, notation) },
-      { ...readOptions(state, flags, call), ...(limit && { limit }) },
+      { ...readOptions(state, flags, call), ...longScan(call), ...(limit && { limit }) },
     )
     const jsonStart = (): string =>
       `${JSON.stringify({ revision: found.revision, ...state.uncertainty }).slice(0, -1)},"entries":[`

@@ -1,3 +1,4 @@
+import { stat } from 'node:fs/promises'
 import { type Command, Option } from 'commander'
 import { BalsaError } from '../../../common/errors.ts'
 import { TextError } from '../../../common/text.ts'
@@ -15,6 +16,7 @@ import { parseCount } from '../../input/option-values.ts'
 import { countKeys, KeyWarning } from '../../output/key-names.ts'
 import { expiringAmong, type KeepTtlFlag, putKeepingLeases } from './lifetimes.ts'
 import { type ImportProgress, importUndo, type UndoFlags } from './undo-import.ts'
+import { forLater, readAhead } from '../../../common/read-ahead.ts'
 
 const MAX_BATCH_KEYS = 1000
 const MAX_BATCH_BYTES = 1024 * 1024
@@ -26,6 +28,12 @@ interface ImportStats extends ImportProgress {
   changes: number
   /** The expiring keys that records without a TTL overwrite. */
   readonly madePermanent: KeyWarning
+}
+
+interface PreparedBatch {
+  readonly batch: readonly Item[]
+  /** The result of `losingLeases`, if that could start early. */
+  readonly lookup: Promise<Uint8Array[]> | undefined
 }
 
 /** `balsa import FILE`: imports the records or settings in a file, overwriting existing keys. */
@@ -79,13 +87,12 @@ async function importFile(
   using progress = flags.dryRun ? undefined : showProgress(context.stderr, 'importing', 0)
   let bytes = 0
 
-  async function send(batch: readonly Item[]): Promise<void> {
-    // If a key repeats, the later line wins, as if the lines were written one by one.
-    const items = [...new Map(batch.map((item) => [item.key.toString('latin1'), item])).values()]
+  async function send(batch: readonly Item[], lookup?: PreparedBatch['lookup']): Promise<void> {
+    const items = [...byKey(batch).values()]
     try {
       if (flags.dryRun) stats.changes += await preview(items, flags, call, stats)
       else if (flags.keepTtl) await putKeepingLeases(items, call)
-      else await store(items, call, stats)
+      else await store(items, await (lookup ?? losingLeases(items, call)), call, stats)
     } catch (error) {
       if (batch.length === 1 || !isRefusal(error)) {
         stats.failed = batch
@@ -103,11 +110,13 @@ async function importFile(
   }
 
   const undoItems: Item[] = []
-  for await (const batch of batchesOf(readItems(path, flags, context, warn, onDetected))) {
+  const batches = prepared(batchesOf(readItems(path, flags, context, warn, onDetected)), flags, call)
+  // Only one write is in flight, so nothing is written after a batch that fails.
+  for await (const { batch, lookup } of (await mayReadAhead(path)) ? readAhead(batches) : batches) {
     if (batch[0]!.undo !== undefined) undoItems.push(...batch)
     else if (flags.skipConflicts)
       throw new UsageError('--skip-conflicts applies only to the output of `balsa changes --undo`')
-    else await send(batch)
+    else await send(batch, lookup)
   }
   if (undoItems.length > 0) {
     if (flags.keepTtl)
@@ -135,11 +144,46 @@ async function* batchesOf(items: AsyncIterable<Item>): AsyncGenerator<readonly I
   if (batch.length > 0) yield batch
 }
 
-async function store(items: readonly Item[], call: Call, stats: ImportStats): Promise<void> {
-  const { client, options } = call
+/** A pending read from a pipe would keep a failed import from exiting. */
+async function mayReadAhead(path: string): Promise<boolean> {
+  return path !== '-' && (await stat(path).catch(() => undefined))?.isFile() === true
+}
+
+/** Starts each batch's lookup, unless it depends on the previous batch, which may still be in flight. */
+async function* prepared(
+  batches: AsyncIterable<readonly Item[]>,
+  { dryRun, keepTtl, skipConflicts }: ImportOptions,
+  call: Call,
+): AsyncGenerator<PreparedBatch> {
+  let previous = new Map<string, Item>()
+  for await (const batch of batches) {
+    const items = byKey(batch)
+    const needsLookup = !dryRun && !keepTtl && !skipConflicts && batch[0]!.undo === undefined
+    const canStart = needsLookup && ![...items.keys()].some((key) => previous.has(key))
+    yield { batch, lookup: canStart ? forLater(losingLeases([...items.values()], call)) : undefined }
+    previous = items
+  }
+}
+
+/** If a key repeats, the later line wins, as if the lines were written one by one. */
+function byKey(batch: readonly Item[]): Map<string, Item> {
+  return new Map(batch.map((item) => [item.key.toString('latin1'), item]))
+}
+
+/** The expiring keys that these items would make permanent. */
+function losingLeases(items: readonly Item[], call: Call): Promise<Uint8Array[]> {
   const permanent = items.filter(({ ttlMs }) => ttlMs === undefined).map(({ key }) => key)
-  const expiring = await expiringAmong(permanent, call)
-  if (permanent.length < items.length) {
+  return expiringAmong(permanent, call)
+}
+
+async function store(
+  items: readonly Item[],
+  expiring: readonly Uint8Array[],
+  call: Call,
+  stats: ImportStats,
+): Promise<void> {
+  const { client, options } = call
+  if (items.some(({ ttlMs }) => ttlMs !== undefined)) {
     const then = items.map(({ key, value, ttlMs }) => ({ put: key, value, ttlMs }))
     await client.transaction({ then }, callOptions(options))
   } else {

@@ -1,6 +1,5 @@
 // A key's lifetime is its lease, and a write without one makes the key permanent.
 import type { LeaseInfo } from '../../../client/leases/lease-admin.ts'
-import { HAS_NO_RATE_LIMITS } from '../../../client/network/rate-limit-probe.ts'
 import type { Entry } from '../../../client/calls/results.ts'
 import { keyAfter, keyString } from '../../../client/keys/scan.ts'
 import {
@@ -11,6 +10,7 @@ import {
 } from '../../../common/errors.ts'
 import { callOptions } from '../../global-options.ts'
 import type { Call } from '../../with-client.ts'
+import { mayReadExtra } from './extra-reads.ts'
 
 /** A range's leases are looked up in batches, limited to this many entries and this many bytes of values. */
 const BATCH_ENTRIES = 1000
@@ -59,16 +59,13 @@ export function ignoreEndedLease(error: unknown): undefined {
   throw error
 }
 
-const mayLookUp = new WeakMap<Call, boolean>()
-
 /**
  * The keys that have a lease now. This is only for warnings, so it finds none if the lookup is refused, or could use up
  * a rate limit.
  */
 export async function expiringAmong(keys: readonly Uint8Array[], call: Call): Promise<Uint8Array[]> {
   try {
-    if (!mayLookUp.has(call)) mayLookUp.set(call, await call.client[HAS_NO_RATE_LIMITS](call.options.signal))
-    if (!mayLookUp.get(call)) return []
+    if (!(await mayReadExtra(call))) return []
     const leases = await leaseIdsOf(keys, call)
     return keys.filter((_, i) => leases[i] !== undefined)
   } catch (error) {

@@ -14,6 +14,7 @@ import {
   type NotationFlags,
 } from '../../input/values.ts'
 import { printResult, withClient } from '../../with-client.ts'
+import { longScan } from './extra-reads.ts'
 
 /** `balsa ls [P]`: lists the immediate children of a prefix, like a directory listing. */
 export function addList(program: Command, invocation: Invocation): void {
@@ -25,9 +26,11 @@ export function addList(program: Command, invocation: Invocation): void {
     .argument('[prefix]', 'key prefix, such as jobs/; omit for all keys', '')
   addNotationOptions(command).action(async (prefix: string, flags: NotationFlags) => {
     const notation = notationOf(flags)
-    await withClient(command, invocation, async ({ client, options }) => {
+    await withClient(command, invocation, async (call) => {
+      const { client, options } = call
       const { stdout } = invocation.context
-      for await (const { key, isFolder } of client.list(decode(prefix, notation), callOptions(options))) {
+      const scanOptions = { ...callOptions(options), ...longScan(call) }
+      for await (const { key, isFolder } of client.list(decode(prefix, notation), scanOptions)) {
         const isBinary = notation === 'utf8' && !isUtf8(key)
         if (options.json) {
           const keyFields = isBinary ? jsonKey(key, notation) : { key: encode(key, notation) }

@@ -1,0 +1,39 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { growingPages } from '../../src/client/keys/page-growth.ts'
+import { BalsaClient } from '../../src/index.ts'
+import { FlowWindow } from '../../src/rpc/flow-window.ts'
+import { depsOf } from '../../src/client/client.ts'
+import { startLiveNode } from '../support/live-cluster.ts'
+
+describe('long transfers to a client', () => {
+  it('have larger pages only while those are quick and allowed', async (t) => {
+    await using node = await startLiveNode()
+    await using client = new BalsaClient({ endpoints: [node.clientAddress] })
+    const keys = Array.from({ length: 33 }, (_, i) => `k${100 + i}`)
+    await client.putMany(keys.map((key) => [key, ''] as const))
+    const { mock } = t.mock.method(depsOf(client).requests, 'read')
+    const sizes = async (timeAfter: (pages: number) => number, isAllowed = true): Promise<string> => {
+      mock.resetCalls()
+      const growth = growingPages({ now: () => timeAfter(mock.callCount()) }, async () => isAllowed)
+      assert.deepEqual(await client.keyTexts({ prefix: '' }, { pageSize: 1, ...growth }).toArray(), keys)
+      return mock.calls.map((call) => call.arguments[2]!.limit).join('')
+    }
+    assert.equal(await sizes((pages) => 30 * pages), '11124888')
+    assert.match(await sizes((pages) => 900 * Math.max(0, pages - 5)), /^111248421+$/)
+    assert.match(await sizes((pages) => 500 * pages), /^1+$/)
+    assert.match(await sizes(() => 0, false), /^1+$/)
+  })
+
+  it('have windows that can grow, for calls and for watches', async (t) => {
+    await using node = await startLiveNode()
+    await using client = new BalsaClient({ endpoints: [node.clientAddress] })
+    const { revision } = await client.put('k', Buffer.alloc(200_000))
+    const { mock } = t.mock.method(FlowWindow.prototype, 'recordDelivery')
+    await client.get('k')
+    using watch = client.watch({ key: 'k' }, { fromRevision: revision })
+    await watch[Symbol.asyncIterator]().next()
+    const windows = new Set(mock.calls.map((call) => call.this as FlowWindow))
+    assert.equal([...windows].filter(({ maxBytes }) => maxBytes >= 4_000_000).length, 2)
+  })
+})

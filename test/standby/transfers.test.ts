@@ -1,0 +1,56 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { systemClock } from '../../src/common/clock.ts'
+import { BalsaClient } from '../../src/index.ts'
+import { BalsaSource } from '../../src/standby/balsa-source.ts'
+import { inBatches } from '../../src/standby/batches.ts'
+import { EtcdConnection } from '../../src/standby/etcd-connection.ts'
+import { EtcdSource } from '../../src/standby/etcd-source.ts'
+import { BATCH_BYTES } from '../../src/standby/source.ts'
+import { NO_BYTES } from '../../src/wire/encoding/protobuf.ts'
+import { EMPTY_RECORD } from '../../src/wire/recovery/revision-record.ts'
+import { startLiveNode } from '../support/live-cluster.ts'
+import { ManualClock } from '../support/manual-clock.ts'
+import { until } from '../support/until.ts'
+
+const value = Buffer.alloc(BATCH_BYTES)
+
+describe("a standby's reading", () => {
+  it('passes a full batch on without waiting', async () => {
+    const changes = [{ key: Buffer.from('k'), value, createRevision: 2, version: 1, lease: 0n }]
+    async function* records() {
+      for (const revision of [2, 3, 4]) yield { ...EMPTY_RECORD, revision, changes }
+    }
+    const seen: number[] = []
+    for await (const [first] of inBatches(records(), 1, () => 1, new ManualClock()))
+      if (seen.push(first!.revision) === 3) break
+    assert.deepEqual(seen, [2, 3, 4])
+  })
+
+  it('stops when its buffer is full, and then continues without a gap', async (t) => {
+    await using node = await startLiveNode()
+    await using client = new BalsaClient({ endpoints: [node.clientAddress] })
+    const written: number[] = []
+    while (written.length < 12) written.push((await client.put('k', value)).revision)
+    const { mock } = t.mock.method(client, 'watch')
+    const source = new BalsaSource(client, NO_BYTES, systemClock(), undefined, 2 * BATCH_BYTES)
+    const seen: number[] = []
+    for await (const batch of source.changesAfter(1)) {
+      if (seen.length === 0) await until('a full buffer', () => mock.calls[0]!.result!.isBehind)
+      if (seen.push(...batch.map(({ revision }) => revision)) >= written.length) break
+    }
+    assert.deepEqual(seen, written)
+  })
+
+  it("requests etcd's next page while the current one is in use", async (t) => {
+    await using node = await startLiveNode()
+    const endpoints = [node.clientAddress]
+    await using client = new BalsaClient({ endpoints })
+    const { revision } = await client.putMany(Array.from({ length: 500 }, (_, i) => [`k${i}`, ''] as const))
+    const { mock } = t.mock.method(EtcdConnection.prototype, 'unary')
+    const source = new EtcdSource({ endpoints, tls: undefined, login: undefined }, NO_BYTES, systemClock())
+    t.after(() => source.close())
+    await source.entries(revision)[Symbol.asyncIterator]().next()
+    await until('two pages', () => mock.calls.filter((call) => call.arguments[2] === 'bulk').length === 2)
+  })
+})
