@@ -46,10 +46,14 @@ export function prefixBytes(prefix: number): Uint8Array {
 /** The key of a session, an event or a row. */
 export function numberedKey(prefix: number, number: number): Buffer {
   const key = Buffer.allocUnsafe(9)
-  key[0] = prefix
-  key.writeUInt32BE(Math.floor(number / 0x1_0000_0000), 1)
-  key.writeUInt32BE(number % 0x1_0000_0000, 5)
+  writeNumberedKey(key, 0, prefix, number)
   return key
+}
+
+export function writeNumberedKey(bytes: Buffer, at: number, prefix: number, number: number): void {
+  bytes[at] = prefix
+  bytes.writeUInt32BE(Math.floor(number / 0x1_0000_0000), at + 1)
+  bytes.writeUInt32BE(number >>> 0, at + 5)
 }
 
 /** The number in a key. */

@@ -14,6 +14,7 @@ const LISTS = EXACT_UNITS + 32
 
 /** Views of the same memory as bytes, words and numbers. */
 export interface Slab {
+  readonly memory: ArrayBuffer
   readonly bytes: Uint8Array
   readonly words: Uint32Array
   readonly numbers: Float64Array
@@ -135,6 +136,7 @@ export class CellHeap {
 function slabOf(units: number): Slab {
   const memory = new ArrayBuffer(units * UNIT)
   return {
+    memory,
     bytes: new Uint8Array(memory),
     words: new Uint32Array(memory),
     numbers: new Float64Array(memory),

@@ -84,14 +84,9 @@ function* sortBySixBytes(
   from: number,
   onRun: OnRun,
 ): Generator<undefined, void> {
-  const pairs = new BigUint64Array(list.length)
-  const words = new Uint32Array(pairs.buffer)
+  const words = packSixBytes(cells, list, from)
   const unsorted = list.slice()
-  for (let i = 0; i < list.length; i++) {
-    words[2 * i] = (cells.keyWord(list[i]!, from + 4) & ~0xffff) | i
-    words[2 * i + 1] = cells.keyWord(list[i]!, from)
-  }
-  pairs.sort()
+  new BigUint64Array(words.buffer).sort()
   for (let i = 0, first = 0; i < list.length; i++) {
     if ((i + 1) % CELLS_PER_TURN === 0) yield
     list[i] = unsorted[words[2 * i]! & 0xffff]!
@@ -105,15 +100,26 @@ function* sortBySixBytes(
   }
 }
 
+/** Hot loops are kept out of generators, which V8 would deoptimize after each of them. */
+function packSixBytes(cells: KeyCells, list: Uint32Array, from: number): Uint32Array {
+  const words = new Uint32Array(2 * list.length)
+  for (let i = 0; i < list.length; i++) {
+    words[2 * i] = (cells.keyWord(list[i]!, from + 4) & ~0xffff) | i
+    words[2 * i + 1] = cells.keyWord(list[i]!, from)
+  }
+  return words
+}
+
 /** Returns the first offset, at or after `start`, at which the keys differ. */
 function* skipCommonPrefix(cells: KeyCells, list: Uint32Array, start: number): Generator<undefined, number> {
   const first = list[0]
   if (first === undefined) return start
   let common = Math.max(0, cells.keyLength(first) - start)
-  for (let i = 1; i < list.length && common > 0; i++) {
-    common = cells.commonPrefix(first, list[i]!, start, common)
-    if (i % CELLS_PER_TURN === 0) yield
+  const shorten = (from: number, end: number): void => {
+    for (let i = from; i < end && common > 0; i++) common = cells.commonPrefix(first, list[i]!, start, common)
   }
+  if (list.length <= CELLS_PER_TURN) shorten(1, list.length)
+  else yield* inSlices(list.length, shorten)
   return start + common
 }
 

@@ -274,7 +274,9 @@ export class RowDirectory {
 /** The total sizes of rows that are adjacent in the store. */
 export class BucketSizes {
   /** Keyed by bucket number. Those only grow, so insertion order is sorted order. */
-  readonly #buckets = new Map<number, number>()
+  readonly #buckets = new Map<number, Bucket>()
+  /** Consecutive changes are mostly in the same bucket. */
+  #last: Bucket | undefined
   #bytes = 0
 
   /** The size of all rows. */
@@ -290,9 +292,11 @@ export class BucketSizes {
   /** Adds to the size of a row. `bytes` may be negative. */
   add(number: number, bytes: number): void {
     const bucket = Math.floor(number / BUCKET_ROWS)
-    const sum = (this.#buckets.get(bucket) ?? 0) + bytes
-    if (sum === 0) this.#buckets.delete(bucket)
-    else this.#buckets.set(bucket, sum)
+    let last = this.#last?.number === bucket ? this.#last : this.#buckets.get(bucket)
+    if (last === undefined) this.#buckets.set(bucket, (last = { number: bucket, bytes: 0 }))
+    last.bytes += bytes
+    if (last.bytes === 0) this.#buckets.delete(bucket)
+    this.#last = last.bytes === 0 ? undefined : last
     this.#bytes += bytes
   }
 
@@ -302,13 +306,18 @@ export class BucketSizes {
     const sums = new Float64Array(this.#buckets.size + 1)
     let count = 0
     // An iterator would allocate a pair for each bucket.
-    this.#buckets.forEach((bytes, bucket) => {
+    this.#buckets.forEach(({ bytes }, bucket) => {
       numbers[count] = bucket
       sums[count + 1] = sums[count]! + bytes
       count++
     })
     return new RowRanges(numbers, sums)
   }
+}
+
+interface Bucket {
+  readonly number: number
+  bytes: number
 }
 
 /** A snapshot of the bytes used by any range of row numbers. Exact for multiples of 32. */

@@ -32,6 +32,9 @@ export interface VerifyResult {
 /** A batch starts with its sequence number (8 bytes) and its change count (4). */
 const BATCH_HEADER_BYTES = 12
 
+/** At full speed, some tables are read while the checksums of another are computed. */
+const CONCURRENT_TABLES = 4
+
 /** The maximum number of attempts to read files that are being modified concurrently. */
 const MAX_ATTEMPTS = 5
 
@@ -57,7 +60,8 @@ export async function verifyDatabase(directory: string, options: VerifyOptions =
   )
   // A slow pass over a large database may be cut short by a restart, so it does not always begin with the same tables.
   const first = options.pace === undefined ? 0 : Math.floor(Math.random() * tables.length)
-  await verifier.tables([...tables.slice(first), ...tables.slice(0, first)])
+  const concurrency = options.pace === undefined ? CONCURRENT_TABLES : 1
+  await verifier.tables([...tables.slice(first), ...tables.slice(0, first)], concurrency)
   await verifier.writeAhead()
   return verifier.done
 }
@@ -89,12 +93,22 @@ class DatabaseVerifier {
     return this.#retryUntilStable(() => readLiveFiles(this.#directory, this.#pace))
   }
 
-  async tables(tables: readonly TableEntry[]): Promise<void> {
+  async tables(tables: readonly TableEntry[], concurrency: number): Promise<void> {
     this.#files += 2 // CURRENT and MANIFEST
     this.#totalBytes = tables.reduce((sum, { size }) => sum + size, this.#bytes)
+    const queue = tables.toReversed()
+    // A failure ends the others too, and is reported once they have closed their files.
+    const work = (): Promise<void> => this.#verifyQueued(queue).finally(() => (queue.length = 0))
+    const workers = Array.from({ length: concurrency }, work)
+    await Promise.allSettled(workers)
+    await Promise.all(workers)
+  }
+
+  async #verifyQueued(queue: TableEntry[]): Promise<void> {
     let buffer = Buffer.allocUnsafe(0)
     let current: LiveFiles | undefined
-    for (const entry of tables) {
+    while (queue.length > 0) {
+      const entry = queue.pop()!
       if (current?.tables.has(entry.number) === false) continue
       try {
         await withFile(this.#tablePath(entry), (file, size) =>

@@ -11,6 +11,7 @@ import type { Database } from '../disk.ts'
 import { ENTRY_KEYS, indexOfKey } from './log-records.ts'
 import type { OpenLogOptions, RecoveredLog } from './log-store.ts'
 import { positionOf } from './merge-writes.ts'
+import { pagesOf } from '../database-pages.ts'
 
 /** One of the most recent records, retained until the scan reaches the end of the log. */
 interface KeptRecord {
@@ -39,16 +40,9 @@ export async function scanLog(
   options: ScanOptions,
 ): Promise<LogScan> {
   const scanner = new LogScanner(path, state, options)
-  const iterator = database.iterator(ENTRY_KEYS)
-  try {
-    for (;;) {
-      const records = await iterator.nextv(1000)
-      if (records.length === 0) break
-      for (const [key, bytes] of records) scanner.addRecord(key, bytes)
-      options.progress?.(scanner.last.index - state.boundary.index, state.lastIndex - state.boundary.index)
-    }
-  } finally {
-    await iterator.close()
+  for await (const records of pagesOf(database, ENTRY_KEYS)) {
+    for (const [key, bytes] of records) scanner.addRecord(key, bytes)
+    options.progress?.(scanner.last.index - state.boundary.index, state.lastIndex - state.boundary.index)
   }
   return scanner.finish()
 }

@@ -28,7 +28,7 @@ describe('compression in an archive', () => {
     const encoder = new BackupEncoder()
     const backup = [
       encoder.begin({ revision: 1, meta: '' } as BackupFileHead),
-      ...Array.from({ length: 4 }, () => encoder.chunk(randomBytes(600_000))),
+      ...Array.from({ length: 4 }, () => encoder.chunk(randomBytes(600_000))).flat(),
       encoder.end({ chunks: 4, rows: 0, keys: 0, sessions: 0 }),
     ]
     const members: Uint8Array[] = []
