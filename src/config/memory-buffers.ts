@@ -254,15 +254,25 @@ export const BUFFERS = {
     copies: ALWAYS,
     whenFull: 'Streams with a backlog wait.',
   },
-  // A standby accepts no writes of keys, so this takes the place of `waitingWrites`.
-  standbyChanges: {
-    holds: "a standby's changes from a Balsa source",
+  // A standby accepts no writes of keys, so this takes the place of `waitingWrites`. It reads changes only after
+  // its copy.
+  standbyReads: {
+    holds: "a standby's pages, or its changes from Balsa",
     divisor: 32,
     minimum: 'none',
     maxBytes: 64 * MIB,
     part: 'runtime',
     copies: 'shared',
-    whenFull: 'Reading waits.',
+    whenFull: 'Reading waits. One page may exceed it.',
+  },
+  backupChunks: {
+    holds: 'queued chunks of each of two backups',
+    divisor: 512,
+    minimum: 'none',
+    maxBytes: 4 * MIB,
+    part: 'runtime',
+    copies: { leader: 2, follower: 2, candidate: 2 },
+    whenFull: 'The backup waits.',
   },
   archiveJournal: {
     holds: 'the archive journal',

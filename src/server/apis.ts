@@ -232,6 +232,8 @@ function balsaApis(
     limits: config,
     cluster: () => replica.cluster,
   })
+  const queueBytes = bufferBytes('backupChunks', config)
+  const backup = backupHandler({ author, channels, clock, guards, queueBytes, replica })
   const forClients = balsaApi(
     [
       ...shared,
@@ -241,7 +243,7 @@ function balsaApis(
     [
       [kvMethods.Exchange.path, exchanges.handle],
       [kvMethods.Watch.path, watch],
-      ...handlersOf({ Backup }, { Backup: backupHandler({ author, channels, clock, guards, replica }) }),
+      ...handlersOf({ Backup }, { Backup: backup }),
     ],
   )
   const forPeers = balsaApi(

@@ -13,7 +13,7 @@ import {
 import type { KeyEntry } from '../wire/types.ts'
 import type { WatchEvent } from '../wire/keys/watch.ts'
 import { inBatches } from './batches.ts'
-import type { Head, Source } from './source.ts'
+import { BUFFERED_PAGES, type Head, type Source } from './source.ts'
 import { queryTimes, type TimedEntry } from '../client/keys/times.ts'
 import { spanOf, type TimeSpan } from '../wire/keys/times.ts'
 import { growingPages } from '../client/keys/page-growth.ts'
@@ -52,7 +52,7 @@ export class BalsaSource implements Source {
   }
 
   async *entries(revision: number): AsyncIterable<KeyEntry> {
-    const options = { revision, ...growingPages(this.#clock) }
+    const options = { revision, ...growingPages(this.#clock, undefined, this.#bufferBytes / BUFFERED_PAGES) }
     for await (const entry of this.#client.scan(this.#range, options)) yield keyEntryOf(entry)
   }
 

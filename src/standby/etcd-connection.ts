@@ -21,7 +21,8 @@ import type { StreamStatus } from '../rpc/message-stream.ts'
 
 /**
  * grpc-js has fixed windows, and on a slow link a call waits behind a whole one. Pages therefore have their own
- * connection. The watch stays with the small calls, whose timeouts reveal that its connection is dead.
+ * connection. The watch stays with the small calls, whose timeouts reveal that its connection is dead. Only one
+ * page is requested at a time, so the wide window holds no more than that page.
  */
 const CHANNELS = Object.freeze({
   main: { windowBytes: 512 * 1024, timeoutMs: 8000 },

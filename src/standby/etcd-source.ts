@@ -7,8 +7,9 @@ import type { KeyEntry } from '../wire/types.ts'
 import { inBatches } from './batches.ts'
 import { EtcdConnection } from './etcd-connection.ts'
 import { keyEntryOf, type KeyValue, revisionsIn, type WatchResponse } from './etcd-events.ts'
-import type { SourceAccess, Head, Source } from './source.ts'
+import { BUFFERED_PAGES, type SourceAccess, type Head, type Source } from './source.ts'
 import { readAhead } from '../common/read-ahead.ts'
+import { keysThatFit } from '../client/keys/page-growth.ts'
 
 /** etcd limits a page only by key count, so the limit starts small and adapts to the size of the previous page. */
 const PAGE = Object.freeze({ initialKeys: 32, maxKeys: 10_000, bytes: 4 * 1024 * 1024 })
@@ -36,14 +37,16 @@ export class EtcdSource implements Source {
   readonly #members: readonly EtcdConnection[]
   readonly #range: EtcdRange
   readonly #clock: Clock
+  readonly #pageBytes: number
   #chosen: Promise<EtcdConnection> | undefined
 
   /** Throws InvalidArgumentError if the certificates are unusable. */
-  constructor(access: SourceAccess, prefix: Uint8Array, clock: Clock) {
+  constructor(access: SourceAccess, prefix: Uint8Array, clock: Clock, bufferBytes = Infinity) {
     const unbounded = Uint8Array.of(0)
     this.#members = access.endpoints.map((address) => new EtcdConnection(address, access, clock))
     this.#range = { key: prefix.length > 0 ? prefix : unbounded, range_end: prefixEnd(prefix) ?? unbounded }
     this.#clock = clock
+    this.#pageBytes = bufferBytes / BUFFERED_PAGES
   }
 
   async head(): Promise<Head> {
@@ -62,7 +65,8 @@ export class EtcdSource implements Source {
       if (!more) return
       key = keyAfter(kvs.at(-1)!.key)
       const bytes = kvs.reduce((sum, kv) => sum + kv.key.length + kv.value.length, 0)
-      limit = Math.min(PAGE.maxKeys, Math.ceil(kvs.length * Math.min(2, PAGE.bytes / bytes)))
+      const wanted = Math.ceil(kvs.length * Math.min(2, PAGE.bytes / bytes))
+      limit = Math.min(wanted, PAGE.maxKeys, keysThatFit(this.#pageBytes, kvs))
     }
   }
 

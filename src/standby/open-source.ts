@@ -30,13 +30,14 @@ export async function openSource(
   const endpoints = source.split(',')
   const hasTls = (ca ?? cert ?? key) !== undefined || endpoints.some((url) => url.startsWith('etcds://'))
   const access = { endpoints, tls: hasTls ? { ca, cert, key } : undefined, login: loginOf(config) }
+  const memoryBytes = bufferBytes('standbyReads', config)
   if (ETCD_SCHEME.test(source))
-    return new EtcdSource({ ...access, endpoints: endpoints.map(etcdAddressOf) }, prefix, clock)
+    return new EtcdSource({ ...access, endpoints: endpoints.map(etcdAddressOf) }, prefix, clock, memoryBytes)
   const tls = access.tls ?? (usesTls(endpoints) ? {} : undefined)
   const quotas = async () =>
     (await listLimits({ ...access, tls, timeoutMs: QUOTAS_TIMEOUT_MS })).quotas.map(({ quota }) => quota)
   const client = new BalsaClient({ ...access, name: 'balsa standby', waitForRateLimit: true })
-  return new BalsaSource(client, prefix, clock, quotas, bufferBytes('standbyChanges', config))
+  return new BalsaSource(client, prefix, clock, quotas, memoryBytes)
 }
 
 function etcdAddressOf(endpoint: string): string {

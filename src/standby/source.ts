@@ -42,3 +42,6 @@ export interface Source {
 
 /** The size at which a batch is full. Each batch becomes one entry in the standby's log. */
 export const BATCH_BYTES = 512 * 1024
+
+/** A source's buffer holds the current page and the next one, which exists twice while its frames are joined. */
+export const BUFFERED_PAGES = 3

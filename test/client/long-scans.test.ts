@@ -5,6 +5,8 @@ import { BalsaClient } from '../../src/index.ts'
 import { FlowWindow } from '../../src/rpc/flow-window.ts'
 import { depsOf } from '../../src/client/client.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
+import { Http2Stream } from '../../src/rpc/http2/stream.ts'
+import { until } from '../support/until.ts'
 
 describe('long transfers to a client', () => {
   it('have larger pages only while those are quick and allowed', async (t) => {
@@ -35,5 +37,23 @@ describe('long transfers to a client', () => {
     await watch[Symbol.asyncIterator]().next()
     const windows = new Set(mock.calls.map((call) => call.this as FlowWindow))
     assert.equal([...windows].filter(({ maxBytes }) => maxBytes >= 4_000_000).length, 2)
+  })
+
+  it('close the streams of slow watches, which would otherwise hold a window each', async (t) => {
+    await using node = await startLiveNode()
+    await using client = new BalsaClient({ endpoints: [node.clientAddress] })
+    const written: number[] = []
+    while (written.length < 8) written.push((await client.put('k', Buffer.alloc(500_000))).revision)
+    const pauses = t.mock.method(Http2Stream.prototype, 'pause').mock
+    const resets = t.mock.method(Http2Stream.prototype, 'reset').mock
+    const watches = Array.from({ length: 10 }, () => client.watch({ key: 'k' }, { fromRevision: written[0] }))
+    for (const watch of watches) watch.maxBufferedBytes = 1_000_000
+    await until('closed streams', () => resets.callCount() >= watches.length)
+    for (const watch of watches) {
+      const seen: number[] = []
+      for await (const { revision } of watch) if (seen.push(revision) === written.length) break
+      assert.deepEqual(seen, written)
+    }
+    assert.equal(pauses.callCount(), 0)
   })
 })

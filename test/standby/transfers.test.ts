@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { systemClock } from '../../src/common/clock.ts'
+import { resolveConfig } from '../../src/config/config.ts'
+import { Requests } from '../../src/client/calls/requests.ts'
+import { openSource } from '../../src/standby/open-source.ts'
 import { BalsaClient } from '../../src/index.ts'
 import { BalsaSource } from '../../src/standby/balsa-source.ts'
 import { inBatches } from '../../src/standby/batches.ts'
@@ -52,5 +55,34 @@ describe("a standby's reading", () => {
     t.after(() => source.close())
     await source.entries(revision)[Symbol.asyncIterator]().next()
     await until('two pages', () => mock.calls.filter((call) => call.arguments[2] === 'bulk').length === 2)
+  })
+
+  it('has smaller pages on a small node', async (t) => {
+    await using node = await startLiveNode()
+    await using client = new BalsaClient({ endpoints: [node.clientAddress] })
+    let revision = 0
+    for (let batch = 0; batch < 7; batch++) {
+      const pairs = Array.from({ length: 1000 }, (_, i) => [`${batch}/${i}`, 'v'.repeat(1000)] as const)
+      revision = (await client.putMany(pairs)).revision
+    }
+    const etcd = t.mock.method(EtcdConnection.prototype, 'unary').mock
+    const balsa = t.mock.method(Requests.prototype, 'read').mock
+    async function largestPage(scheme: string, memory: string): Promise<number> {
+      for (const mock of [etcd, balsa]) mock.resetCalls()
+      const { config } = resolveConfig({ flags: { id: 'n1', memory }, env: {} })
+      const source = await openSource(scheme + node.clientAddress, NO_BYTES, config, new ManualClock())
+      t.after(() => source.close())
+      const keys = new Set<string>()
+      for await (const { key } of source.entries(revision)) keys.add(String(key))
+      assert.equal(keys.size, 7000)
+      return Math.max(
+        ...etcd.calls.map((call) => (call.arguments[1] as { limit?: number }).limit ?? 0),
+        ...balsa.calls.map((call) => call.arguments[2]!.limit),
+      )
+    }
+    for (const scheme of ['', 'etcd://']) {
+      assert.ok((await largestPage(scheme, '256MiB')) < 2500, scheme)
+      assert.ok((await largestPage(scheme, '1GiB')) >= 4000, scheme)
+    }
   })
 })

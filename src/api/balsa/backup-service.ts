@@ -19,6 +19,7 @@ import type { Caller } from '../../rpc/message-stream.ts'
 import type { CallGuard, CallGuards } from '../../requests/call-guard.ts'
 import { status } from '../../rpc/status.ts'
 import type { CallStatus } from '../../rpc/trailers.ts'
+import { CHUNK_BYTES } from '../../storage/snapshot/chunk.ts'
 
 type Call = ServerWritableStream<object, BackupResponse> & Caller
 
@@ -48,6 +49,8 @@ export interface BackupHandlerDeps {
   readonly channels: PeerChannels
   readonly author: BackupAuthor
   readonly clock: Clock
+  /** The memory for the chunks of one backup that wait for its client. */
+  readonly queueBytes: number
 }
 
 /**
@@ -74,7 +77,7 @@ export function backupHandler(deps: BackupHandlerDeps): (call: Call) => void {
 }
 
 async function stream(call: Call, deps: BackupHandlerDeps): Promise<void> {
-  const { author, clock, guards, replica } = deps
+  const { author, guards, replica } = deps
   using guard = guards.open(call, 'backup', ADMIN_ONLY)
   call.once('cancelled', () => guard.cancel())
   await whenAllowed(guard)
@@ -92,9 +95,9 @@ async function stream(call: Call, deps: BackupHandlerDeps): Promise<void> {
       call,
       { head: { ...author, clusterIdentity, meta: snapshot.meta.encoded, estimatedBytes } },
       guard,
-      clock,
+      deps,
     )
-    for await (const { bytes } of snapshot.chunks()) await send(call, { chunk: bytes }, guard, clock)
+    for await (const { bytes } of snapshot.chunks()) await send(call, { chunk: bytes }, guard, deps)
   } finally {
     await snapshot.close()
   }
@@ -129,13 +132,20 @@ async function whenAllowed(guard: CallGuard): Promise<void> {
 }
 
 /** Sends a message and resolves when the client is ready for the next one. */
-async function send(call: Call, message: BackupResponse, guard: CallGuard, clock: Clock): Promise<void> {
+async function send(
+  call: Call,
+  message: BackupResponse,
+  guard: CallGuard,
+  { clock, queueBytes }: BackupHandlerDeps,
+): Promise<void> {
   await whenAllowed(guard)
-  if (call.write(message)) return
+  let onSent: (() => void) | undefined
+  call.write(message, () => onSent?.())
+  if (call.writableLength * CHUNK_BYTES < queueBytes) return
   await new Promise<void>((resolve, reject) => {
     const cleanUp = (): void => {
       timer.cancel()
-      call.off('drain', proceed)
+      onSent = undefined
       guard.onDecision = undefined
     }
     const proceed = (): void => {
@@ -150,7 +160,7 @@ async function send(call: Call, message: BackupResponse, guard: CallGuard, clock
         ),
       )
     })
-    call.on('drain', proceed)
+    onSent = proceed
     guard.onDecision = () => {
       if (guard.refusal !== undefined) proceed()
     }

@@ -141,7 +141,7 @@ export class PagedScan<Item> implements Scan<Item> {
       remaining -= entries.length
       const last = entries.at(-1)
       query = rest?.more && remaining > 0 && last !== undefined ? rangeAfter(query!, last) : undefined
-      if (query && this.#sizer) query = { ...query, limit: await this.#sizer(this.#query.limit) }
+      if (query && this.#sizer) query = { ...query, limit: await this.#sizer(this.#query.limit, entries) }
       page = query && this.#fetchPage(query, remaining)
       // The loop may end before it awaits this page.
       page?.catch(() => {})

@@ -5,7 +5,7 @@ import { decodeMeta } from '../../kv/layout.ts'
 import { combinedHash } from '../../kv/state-hash.ts'
 
 /** The approximate chunk size in bytes. Longer values are split, so no chunk exceeds about twice this size. */
-const CHUNK_BYTES = 256 * 1024
+export const CHUNK_BYTES = 256 * 1024
 
 /** The maximum number of rows in a chunk. The sender and receiver each verify them in a single event loop turn. */
 const MAX_CHUNK_ROWS = 500
