@@ -68,6 +68,7 @@ export default {
     allow('^src/(backup|console|requests|server|standby|telemetry)/', '^src/resources/'),
     allow('^src/(backup|cli|requests|server|standby|storage|telemetry)/', '^src/workarounds/'),
     allow('^src/resources/packages/', '^src/workarounds/x25519-warning\\.ts$'),
+    allow('^src/resources/packages/grpc-adapters\\.ts$', '^src/rpc/grpc-js/'),
     // Packages and Node's own modules.
     { from: { pathNot: RAFT }, to: { path: 'node_modules/' } },
     { from: { pathNot: RAFT }, to: { dependencyTypes: ['core'] } },

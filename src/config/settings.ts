@@ -283,6 +283,10 @@ export const SETTINGS = Object.freeze({
     24 * 3_600_000,
     'Interval for comparing state hashes with other nodes.',
   ),
+  peerTransport: oneOf(
+    ['builtin', 'grpc-js'],
+    'The gRPC implementation for traffic between nodes. A cluster may mix them.',
+  ),
   warmUp: onOff(
     false,
     'Warm up the JIT compiler once the node is idle. Infrequent requests get slightly faster, for more CPU and memory.',

@@ -3,7 +3,7 @@ import type { ClientAccount } from './client-accounts.ts'
 import { Decompressor } from './decompression.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
-import type { Http2Stream, StreamListener } from './http2/stream.ts'
+import type { CallStream, StreamListener } from './http2/stream.ts'
 import {
   CONNECTION_LOST,
   type IncomingListener,
@@ -58,7 +58,7 @@ interface StreamContext {
 /** The server side of a message stream. */
 export class AcceptedStream extends CountedCall implements IncomingStream, StreamListener, MessageReceiver {
   readonly context: StreamContext
-  readonly #stream: Http2Stream
+  readonly #stream: CallStream
   readonly #reader: MessageReader
   readonly #timer: NodeJS.Timeout | undefined
   #listener: IncomingListener | undefined
@@ -67,7 +67,7 @@ export class AcceptedStream extends CountedCall implements IncomingStream, Strea
   #finalStatus: CallStatus | undefined
   readonly #messages: Decompressor
 
-  constructor(stream: Http2Stream, context: StreamContext) {
+  constructor(stream: CallStream, context: StreamContext) {
     super(context.onError)
     this.#stream = stream
     this.context = context

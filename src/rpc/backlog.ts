@@ -1,6 +1,6 @@
 import { type Clock, systemClock } from '../common/clock.ts'
 import { ErrorCode } from './http2/frames.ts'
-import type { Http2Stream } from './http2/stream.ts'
+import type { CallStream } from './http2/stream.ts'
 
 /** A client's reads are rejected while its backlog exceeds this many bytes. */
 const CONGESTED_BYTES = 16 * 1024 * 1024
@@ -93,7 +93,7 @@ export class Backlog {
   }
 
   /** See `NodeBacklog.hold`. The stream has been sent a whole response, and has no other listener. */
-  hold(stream: Http2Stream): void {
+  hold(stream: CallStream): void {
     // Not EnhanceYourCalm, which clients report as RESOURCE_EXHAUSTED: that would claim that a write was not applied.
     const closed = this.#node.hold(stream.unsentBytes, () => stream.reset(ErrorCode.InternalError))
     if (closed !== undefined) stream.listen({ headers() {}, data() {}, ended() {}, closed })

@@ -5,7 +5,7 @@ import { httpStatusOf } from './http-responses.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
 import type { Field } from './http2/hpack.ts'
-import type { Http2Stream, StreamListener } from './http2/stream.ts'
+import type { CallStream, StreamListener } from './http2/stream.ts'
 import {
   MessageReader,
   MessageWriter,
@@ -44,7 +44,7 @@ function statusOfReset(code: number): StreamStatus {
 export class ClientStream implements MessageStream, StreamListener, MessageReceiver {
   readonly #connection: DialedConnection
   readonly #listener: MessageListener
-  readonly #stream: Http2Stream
+  readonly #stream: CallStream
   readonly #writer = new MessageWriter()
   readonly #reader: MessageReader
   readonly #maxBytes: number

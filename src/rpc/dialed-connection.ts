@@ -3,13 +3,14 @@ import { Hosts, type HostConnection, type HostListener } from './hosts.ts'
 import { http1StatusOf } from './http-responses.ts'
 import { Connection, type ConnectionListener } from './http2/connection.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
-import type { Http2Stream, StreamListener } from './http2/stream.ts'
+import type { CallStream, StreamListener } from './http2/stream.ts'
 import { Keepalive, type KeepaliveOptions, type Pingable } from './keepalive.ts'
 import type { StreamStatus } from './message-stream.ts'
 import { status } from './status.ts'
 import { certificateOf } from './tls/certificate.ts'
 import { startTls, type DialTls } from './tls/dialer.ts'
 import { isConnectionRefused } from '../common/system-errors.ts'
+import type { ClientStack, OutgoingConnection } from './stack.ts'
 
 export interface DialOptions {
   /** Maximum size of a received message, in bytes. Default: no limit. */
@@ -30,6 +31,8 @@ export interface DialOptions {
   readonly hosts?: Hosts
   /** True if the caller finds out which server it has reached, so that unverified address hints may be tried. */
   readonly checksIdentity?: boolean
+  /** @internal Default: our own HTTP/2. */
+  readonly stack?: ClientStack | undefined
   /** Default: no TLS. */
   readonly tls?: DialTls | undefined
 }
@@ -41,7 +44,7 @@ export class DialedConnection implements ConnectionListener, Pingable {
   readonly #address: string
   readonly #options: DialOptions
   readonly #host: HostConnection
-  readonly #connection: Connection
+  readonly #connection: OutgoingConnection
   #socket: Socket | undefined
   #keepalive: Keepalive | undefined
   /** The names in the server's certificate. */
@@ -57,8 +60,9 @@ export class DialedConnection implements ConnectionListener, Pingable {
   constructor(address: string, options: DialOptions) {
     this.#address = address
     this.#options = options
-    const { windowBytes, maxWindowBytes } = options
-    this.#connection = Connection.dial(this, { windowBytes, maxWindowBytes })
+    this.#connection =
+      options.stack?.(this, { ...options, authority: address, isSecure: options.tls !== undefined }) ??
+      Connection.dial(this, { windowBytes: options.windowBytes, maxWindowBytes: options.maxWindowBytes })
     const { host, port } = splitAddress(address)
     const listener: HostListener = {
       connected: (socket, ip) => {
@@ -75,7 +79,8 @@ export class DialedConnection implements ConnectionListener, Pingable {
         }),
       moved: () => this.#fail({ code: status.UNAVAILABLE, details: `${host} has a new IP address` }),
     }
-    this.#host = (options.hosts ?? new Hosts()).connect(host, port, listener, options.checksIdentity)
+    const { hosts = new Hosts(), checksIdentity } = options
+    this.#host = hosts.connect(host, port, listener, checksIdentity, this.#connection.openSocket)
   }
 
   /** True if new streams can be opened. */
@@ -101,7 +106,7 @@ export class DialedConnection implements ConnectionListener, Pingable {
    * @param path `/service/method`
    * @param extraHeaders additional headers for this call
    */
-  call(path: string, extraHeaders: readonly Field[], listener: StreamListener): Http2Stream {
+  call(path: string, extraHeaders: readonly Field[], listener: StreamListener): CallStream {
     const headers = encodeHeaders([
       [':method', 'POST'],
       [':scheme', this.#options.tls === undefined ? 'http' : 'https'],

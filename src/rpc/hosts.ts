@@ -1,4 +1,5 @@
 import { lookup } from 'node:dns/promises'
+import type { EventEmitter } from 'node:events'
 import { connect, isIP, isIPv6, type Socket } from 'node:net'
 import { systemClock, type Clock, type Timer } from '../common/clock.ts'
 import { AddressHints, type Hint } from './address-hints.ts'
@@ -7,13 +8,20 @@ import { describeSocketError, isConnectionRefused } from '../common/system-error
 /** Delay before the next address is tried in parallel, in milliseconds (RFC 8305, section 5). */
 const ATTEMPT_DELAY_MS = 250
 
+/** A socket that is connecting, or a stand-in that passes the socket to its `connect` listeners. */
+export interface SocketAttempt extends EventEmitter {
+  destroy(): unknown
+}
+
+/** Starts connecting, like `net.connect`. */
+export type OpenSocket = (address: string, port: number) => SocketAttempt
+
 /** Name resolution, connections and time. Tests substitute their own. */
 export interface Network {
   readonly clock: Clock
   /** Resolves a name to its addresses, in order of preference. Rejects if there are none. */
   lookup(name: string): Promise<readonly string[]>
-  /** Starts connecting, like `net.connect`. */
-  connect(address: string, port: number): Socket
+  connect(address: string, port: number): SocketAttempt
 }
 
 /**
@@ -71,8 +79,15 @@ export class Hosts {
    * @param host a name, or an IP address without brackets, which needs no lookup
    * @param checksIdentity true if the caller finds out which server it has reached, so that any hint may be tried
    */
-  connect(host: string, port: number, listener: HostListener, checksIdentity = false): HostConnection {
-    const race = new ConnectionRace(port, this.#network, listener, (address, worked) => {
+  connect(
+    host: string,
+    port: number,
+    listener: HostListener,
+    checksIdentity = false,
+    openSocket?: OpenSocket,
+  ): HostConnection {
+    const network = openSocket ? { clock: this.#network.clock, connect: openSocket } : this.#network
+    const race = new ConnectionRace(port, network, listener, (address, worked) => {
       if (isIP(host) === 0) this.#record(host, address, worked)
     })
     if (isIP(host) !== 0) {
@@ -162,11 +177,11 @@ export class Hosts {
 /** Tries the addresses of one host in parallel. */
 class ConnectionRace implements HostConnection {
   readonly #port: number
-  readonly #network: Network
+  readonly #network: Omit<Network, 'lookup'>
   readonly #listener: HostListener
   readonly #record: (address: string, worked: boolean) => void
   /** The attempts in progress, in order. Once one has won, only that one. */
-  readonly #sockets = new Map<string, Socket>()
+  readonly #sockets = new Map<string, SocketAttempt>()
   readonly #tried = new Set<string>()
   readonly #failures: Error[] = []
   #waiting: string[] = []
@@ -178,7 +193,7 @@ class ConnectionRace implements HostConnection {
 
   constructor(
     port: number,
-    network: Network,
+    network: Omit<Network, 'lookup'>,
     listener: HostListener,
     record: (address: string, worked: boolean) => void,
   ) {
@@ -254,21 +269,21 @@ class ConnectionRace implements HostConnection {
       this.#next()
     }
     socket.once('error', failed)
-    socket.once('connect', () => {
+    socket.once('connect', (connected: Socket = socket as Socket) => {
       if (this.#isDone) return
       socket.off('error', failed)
       this.#win(address, socket)
+      this.#listener.connected(connected, address)
     })
   }
 
-  #win(address: string, winner: Socket): void {
+  #win(address: string, winner: SocketAttempt): void {
     this.#winner = address
     this.#isDone = true
     for (const socket of this.#sockets.values()) if (socket !== winner) socket.destroy()
     this.#sockets.clear()
     this.#sockets.set(address, winner)
     this.#startAttemptTimer(address, () => {})
-    this.#listener.connected(winner, address)
   }
 
   /** Calls `onTimeout` if the address has not responded within the delay, and lowers its priority for next time. */

@@ -1,5 +1,5 @@
 import { NO_BYTES } from '../wire/encoding/protobuf.ts'
-import type { Http2Stream } from './http2/stream.ts'
+import type { CallStream } from './http2/stream.ts'
 import { SHARED_BYTES } from '../wire/encoding/vector-writer.ts'
 import type { MessageStream } from './message-stream.ts'
 
@@ -31,13 +31,13 @@ export class MessageWriter {
   readonly #prefix = Buffer.alloc(PREFIX_BYTES)
 
   /** Writes the prefix of a message whose bytes the caller sends itself. */
-  writePrefix(stream: Http2Stream, length: number): void {
+  writePrefix(stream: CallStream, length: number): void {
     this.#prefix.writeUInt32BE(length, 1)
     stream.data(this.#prefix, NO_BYTES)
   }
 
   /** @param message must not be modified afterward */
-  write(stream: Http2Stream, message: OutgoingMessage): void {
+  write(stream: CallStream, message: OutgoingMessage): void {
     if (!isMultipart(message)) {
       this.#prefix.writeUInt32BE(message.length, 1)
       stream.data(this.#prefix, message)

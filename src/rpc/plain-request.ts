@@ -5,7 +5,7 @@ import type { ClientAccount } from './client-accounts.ts'
 import { ErrorCode } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
 import { encodeHeaders, type Field } from './http2/hpack.ts'
-import type { Http2Stream, StreamListener } from './http2/stream.ts'
+import type { CallStream, StreamListener } from './http2/stream.ts'
 import { INTERNAL_MESSAGE, type ErrorHandler } from '../common/error-handler.ts'
 import { AbortedError } from '../common/errors.ts'
 import { NO_BYTES } from '../wire/encoding/protobuf.ts'
@@ -69,9 +69,9 @@ export async function readBody(request: PlainRequest, maxBytes: number): Promise
 export class PlainExchange implements StreamListener {
   readonly request: Http2Request
   readonly response: Http2Response
-  readonly #stream: Http2Stream
+  readonly #stream: CallStream
 
-  constructor(stream: Http2Stream, headers: Headers, backlog: Backlog, account: ClientAccount | undefined) {
+  constructor(stream: CallStream, headers: Headers, backlog: Backlog, account: ClientAccount | undefined) {
     this.#stream = stream
     this.request = new Http2Request(stream, headers, account)
     this.response = new Http2Response(stream, headers.get(':method') === 'HEAD', backlog)
@@ -113,9 +113,9 @@ class Http2Request extends Readable implements PlainRequest {
   readonly url: string
   readonly account: ClientAccount | undefined
   readonly headers: IncomingMessage['headers']
-  readonly #stream: Http2Stream
+  readonly #stream: CallStream
 
-  constructor(stream: Http2Stream, headers: Headers, account: ClientAccount | undefined) {
+  constructor(stream: CallStream, headers: Headers, account: ClientAccount | undefined) {
     super()
     this.account = account
     this.#stream = stream
@@ -133,7 +133,7 @@ class Http2Request extends Readable implements PlainRequest {
 
 class Http2Response extends Writable implements PlainResponse {
   headersSent = false
-  readonly #stream: Http2Stream
+  readonly #stream: CallStream
   readonly #isHead: boolean
   readonly #extraHeaders: Field[] = []
   readonly #backlog: Backlog
@@ -141,7 +141,7 @@ class Http2Response extends Writable implements PlainResponse {
   #pendingWrite: (() => void) | undefined
 
   /** @param isHead true for a HEAD request, which gets only the headers */
-  constructor(stream: Http2Stream, isHead: boolean, backlog: Backlog) {
+  constructor(stream: CallStream, isHead: boolean, backlog: Backlog) {
     super()
     this.#stream = stream
     this.#isHead = isHead

@@ -16,12 +16,12 @@ import {
 } from './caller-headers.ts'
 import { type ClientAccount, type ClientAccounts, nextConnectionNumber } from './client-accounts.ts'
 import { handlersOf } from './grpc-js-handlers.ts'
-import { Connection } from './http2/connection.ts'
+import { Connection, type ConnectionOptions } from './http2/connection.ts'
 import { ErrorCode, PREFACE } from './http2/frames.ts'
 import type { Headers } from './http2/headers.ts'
 import { encodeHeaders } from './http2/hpack.ts'
 import { CONNECTION_LIMITS, PEER_LIMITS, type ConnectionLimits } from './http2/limits.ts'
-import type { Http2Stream, StreamListener } from './http2/stream.ts'
+import type { CallStream, StreamListener } from './http2/stream.ts'
 import { Keepalive, type KeepaliveOptions } from './keepalive.ts'
 import { MessageWriter } from './message-framing.ts'
 import type { AcceptedConnection, OpenConnections } from './open-connections.ts'
@@ -38,6 +38,7 @@ import { internalStatus, notExecuted } from './grpc-errors.ts'
 import { sleep, systemClock } from '../common/clock.ts'
 import { Http1Connection } from './http1-connection.ts'
 import { NO_BYTES } from '../wire/encoding/protobuf.ts'
+import type { IncomingConnection, ServerStack } from './stack.ts'
 
 /** A dismissed client's requests are accepted for at most this long, in milliseconds. */
 const DISMISSAL_MS = 250
@@ -73,6 +74,8 @@ export interface ServerOptions {
   /** Returns true for a streaming method that `whenIdle` should not wait for. Default: it waits for none. */
   readonly isOpenEnded?: (path: string) => boolean
   readonly keepalive?: KeepaliveOptions
+  /** Default: our own HTTP/2, which `pages` and `scheduler` require. */
+  readonly stack?: ServerStack | undefined
   /** Default: no TLS. */
   readonly tls?: TlsAcceptor | undefined
   /**
@@ -259,7 +262,7 @@ function isGrpcCall(headers: Headers): boolean {
  * Responds immediately, but ends the stream only after the request has ended. Ending it earlier resets the stream, so
  * what the client sees would depend on whether its body arrived in the same packet as its headers.
  */
-function respondWithText(stream: Http2Stream, request: Headers, code: number, text: string): StreamListener {
+function respondWithText(stream: CallStream, request: Headers, code: number, text: string): StreamListener {
   const headers = encodeHeaders([
     [':status', String(code)],
     ['content-type', 'text/plain; charset=utf-8'],
@@ -280,7 +283,7 @@ class ClientConnection implements AcceptedConnection {
   readonly #nodeBacklog: NodeBacklog
   readonly #backlog: Backlog
   readonly #writer = new MessageWriter()
-  readonly #connection: Connection
+  readonly #connection: IncomingConnection
   readonly #limits: ConnectionLimits
   #keepalive: Keepalive | undefined
   #isDismissed = false
@@ -292,7 +295,15 @@ class ClientConnection implements AcceptedConnection {
     unary: ReadonlyMap<string, UnaryHandler>,
     streams: ReadonlyMap<string, AcceptedHandler>,
   ) {
-    const { connections, forwarded = false, scheduler, windowBytes } = options
+    const {
+      connections,
+      forwarded = false,
+      keepalive,
+      maxMessageBytes,
+      scheduler,
+      stack,
+      windowBytes,
+    } = options
     this.#limits = options.limits ?? (forwarded ? PEER_LIMITS : CONNECTION_LIMITS)
     this.#account = options.accounts?.open(incoming.socket)
     this.#number = this.#account?.number ?? nextConnectionNumber()
@@ -303,13 +314,20 @@ class ClientConnection implements AcceptedConnection {
     this.#nodeBacklog = nodeBacklog
     this.#backlog = new Backlog(nodeBacklog)
     connections.add(this)
-    this.#connection = Connection.accept(incoming.socket, this, {
+    const shared: ConnectionOptions = {
       windowBytes,
       backlog: this.#backlog,
       limits: this.#limits,
       reader: scheduler && ((socket, receive) => socketReader(scheduler, socket, receive, this.#account)),
       inTurn: scheduler && ((work) => scheduler.run(Priority.Input, this.#account ?? this, work)),
-    })
+    }
+    this.#connection =
+      stack?.(incoming.socket, this, {
+        ...shared,
+        keepalive,
+        maxMessageBytes,
+        paths: [...unary.keys(), ...streams.keys()],
+      }) ?? Connection.accept(incoming.socket, this, shared)
   }
 
   start(first: Buffer): void {
@@ -370,7 +388,7 @@ class ClientConnection implements AcceptedConnection {
     this.#options.connections.closed(this)
   }
 
-  requested(stream: Http2Stream, headers: Headers): StreamListener | undefined {
+  requested(stream: CallStream, headers: Headers): StreamListener | undefined {
     // Clients send the same headers many times, so interpret them only once.
     const cached = headers.memo as UnaryContext | undefined
     if (cached === undefined) {
@@ -404,12 +422,12 @@ class ClientConnection implements AcceptedConnection {
     }
     if (path === this.#options.keepalive?.exceptPath) this.#keepalive?.stop()
     const { window } = this.#connection
-    window.maxBytes = this.#options.maxWindowBytes?.get(path) ?? window.maxBytes
+    if (window !== undefined) window.maxBytes = this.#options.maxWindowBytes?.get(path) ?? window.maxBytes
     return this.#acceptStream(stream, path, headers, timeoutMs)
   }
 
   /** Accepts a non-gRPC request. */
-  #acceptPlain(stream: Http2Stream, headers: Headers): StreamListener | undefined {
+  #acceptPlain(stream: CallStream, headers: Headers): StreamListener | undefined {
     const { pages } = this.#options
     const { refusal } = this.#incoming
     const path = headers.get(':path')!
@@ -476,7 +494,7 @@ class ClientConnection implements AcceptedConnection {
   }
 
   #acceptStream(
-    stream: Http2Stream,
+    stream: CallStream,
     path: string,
     headers: Headers,
     timeoutMs: number | undefined,
@@ -519,7 +537,7 @@ class ClientConnection implements AcceptedConnection {
   }
 
   /** Responds with an error, or just resets the stream if the client is not reading its responses. */
-  #refuse(stream: Http2Stream, headers: Headers, failure: CallStatus): undefined {
+  #refuse(stream: CallStream, headers: Headers, failure: CallStatus): undefined {
     if (this.#backlog.isFull) stream.reset(ErrorCode.EnhanceYourCalm)
     else stream.headers(trailersOnly(notExecuted(failure), headers.get(':path') ?? ''), true)
   }

@@ -3,7 +3,7 @@ import type { ClientAccount } from './client-accounts.ts'
 import { decompress } from './decompression.ts'
 import { grpcError, internalStatus, notExecuted } from './grpc-errors.ts'
 import { ErrorCode } from './http2/frames.ts'
-import type { Http2Stream, StreamListener } from './http2/stream.ts'
+import type { CallStream, StreamListener } from './http2/stream.ts'
 import type { Caller } from './message-stream.ts'
 import {
   MessageReader,
@@ -97,7 +97,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
   request: Bytes = NO_BYTES
   cancelled = false
   disconnected = false
-  readonly #stream: Http2Stream
+  readonly #stream: CallStream
   readonly #context: UnaryContext
   readonly #reader: MessageReader
   readonly #timer: NodeJS.Timeout | undefined
@@ -108,7 +108,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
   #resume: (() => void) | undefined
   #cancelListener: (() => void) | undefined
 
-  constructor(stream: Http2Stream, context: UnaryContext) {
+  constructor(stream: CallStream, context: UnaryContext) {
     super(context.onError)
     this.#stream = stream
     this.#context = context

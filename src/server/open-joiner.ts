@@ -6,6 +6,7 @@ import { systemClock } from '../common/clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { loadJoinCredentials } from './certificates.ts'
 import { Joiner } from './joiner.ts'
+import { peerStackOf } from './peer-stack.ts'
 
 /**
  * Creates the joiner of a node with `--join`, with a real clock and network.
@@ -19,8 +20,9 @@ export async function openJoiner(
 ): Promise<{ readonly joiner: Joiner; close(): void }> {
   const headers = loginHeaders(login)
   const credentials = await loadJoinCredentials(config, { clock: systemClock(), logger })
-  const connector = grpcConnector(credentials, headers)
-  const anonymous = grpcConnector(credentials)
+  const stack = peerStackOf(config)?.client
+  const connector = grpcConnector(credentials, headers, undefined, stack)
+  const anonymous = grpcConnector(credentials, undefined, undefined, stack)
   const clock = systemClock({ keepAlive: true })
   const joiner = new Joiner(config, { ...callRuntime(anonymous, clock), connector, logger })
   return {

@@ -17,6 +17,7 @@ import { statusMethod } from '../wire/services.ts'
 import { NodeCertificates } from './certificates.ts'
 import { newPageServer } from './pages.ts'
 import type { ErrorHandler } from '../common/error-handler.ts'
+import { peerStackOf } from './peer-stack.ts'
 
 /**
  * A unary message may exceed the request size limit by this many bytes, to allow for headers and fields from newer
@@ -119,7 +120,7 @@ export async function openClientPort(
 
 /** Creates the peer port, which is not listening yet. Its requests are those that other nodes forward. */
 export function newPeerPort(
-  { electionMs }: NodeConfig,
+  config: NodeConfig,
   { logger, onError }: { readonly logger: Logger; readonly onError: ErrorHandler },
   peerGuard: PeerGuard,
   { backlog, certificates }: ClientPort,
@@ -136,7 +137,8 @@ export function newPeerPort(
     refusalOf: (headers, connection) => peerGuard.refusalOf(headers, connection),
     windowBytes: PEER_WINDOW_BYTES,
     maxWindowBytes: MAX_PEER_WINDOW_BYTES,
-    keepalive: peerKeepalive(electionMs, clock),
+    keepalive: peerKeepalive(config.electionMs, clock),
+    stack: peerStackOf(config)?.server,
     tls: certificates.nodes?.acceptor,
   })
   return { server, connections }

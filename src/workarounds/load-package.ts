@@ -3,6 +3,7 @@ import { readResource } from '../resources/files.ts'
 import type * as Age from '../resources/packages/age.ts'
 import type * as Aws from '../resources/packages/aws.ts'
 import type * as Grpc from '../resources/packages/grpc.ts'
+import type * as GrpcAdapters from '../resources/packages/grpc-adapters.ts'
 import type * as Jose from '../resources/packages/jose.ts'
 import type * as Prometheus from '../resources/packages/prometheus.ts'
 import type * as ProxyAgent from '../resources/packages/proxy.ts'
@@ -12,6 +13,7 @@ interface Packages {
   readonly age: typeof Age
   readonly aws: typeof Aws
   readonly grpc: typeof Grpc
+  readonly 'grpc-adapters': typeof GrpcAdapters
   readonly jose: typeof Jose
   readonly prometheus: typeof Prometheus
   readonly proxy: typeof ProxyAgent

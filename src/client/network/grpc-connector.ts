@@ -14,6 +14,7 @@ import {
 } from '../../wire/services.ts'
 import type { Connector } from './runtime.ts'
 import { unaryCall } from './unary-call.ts'
+import type { ClientStack } from '../../rpc/stack.ts'
 
 /** Detects a dead watch connection, so that the next watch does not reuse it. */
 const WATCH_KEEPALIVE = { everyMs: 5000, timeoutMs: 5000, clock: systemClock() }
@@ -31,8 +32,9 @@ export function grpcConnector(
   tls?: DialTls,
   headers?: DialOptions['headers'],
   hosts = new Hosts(),
+  stack?: ClientStack,
 ): Connector {
-  const dial = { hosts, tls, headers: headers ?? {} }
+  const dial = { hosts, stack, tls, headers: headers ?? {} }
   const options = { ...dial, background: true, maxWindowBytes: MAX_WINDOW_BYTES }
   const watches = new WatchStreams({ ...options, keepalive: WATCH_KEEPALIVE })
   const demote = (endpoint: string): void => hosts.demote(splitAddress(endpoint).host)

@@ -18,7 +18,13 @@ import {
 import type { Headers } from './headers.ts'
 import { CONNECTION_LIMITS, FloodLimit, type ConnectionLimits } from './limits.ts'
 import { SendQueue } from './send-queue.ts'
-import { Http2Stream, type StreamListener, type StreamOwner, MAX_UPDATE_BYTES } from './stream.ts'
+import {
+  Http2Stream,
+  type StreamListener,
+  type StreamOwner,
+  MAX_UPDATE_BYTES,
+  type CallStream,
+} from './stream.ts'
 import { describeSocketError } from '../../common/system-errors.ts'
 import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 import { FlowWindow } from '../flow-window.ts'
@@ -51,7 +57,7 @@ export interface ConnectionListener {
    * A request has started. It must be rejected if its headers are truncated. Returns the listener for its stream.
    * Called only on servers.
    */
-  requested?(stream: Http2Stream, headers: Headers): StreamListener | undefined
+  requested?(stream: CallStream, headers: Headers): StreamListener | undefined
   /** Bytes have arrived, and are about to be processed. */
   onActivity?(): void
   /** The last open stream has ended. */

@@ -25,6 +25,24 @@ export interface StreamListener {
   closed(code: number | undefined): void
 }
 
+/** What a call needs of its stream, on either stack. */
+export type CallStream = Pick<
+  Http2Stream,
+  | 'backlog'
+  | 'data'
+  | 'end'
+  | 'flush'
+  | 'flushIfLast'
+  | 'headers'
+  | 'isDisconnected'
+  | 'isOpenEnded'
+  | 'listen'
+  | 'pause'
+  | 'reset'
+  | 'resume'
+  | 'unsentBytes'
+>
+
 /** The connection that a stream belongs to. */
 export interface StreamOwner {
   readonly sendQueue: SendQueue

@@ -80,7 +80,7 @@ const LEGACY_DIAGNOSES: Readonly<
       'COMMAND_UNKNOWN',
     ],
   ],
-  UNIMPLEMENTED: [[/^(?:Unknown|There is no) method /, 'METHOD_UNKNOWN']],
+  UNIMPLEMENTED: [[/^(?:Unknown|There is no|The server does not implement the) method /, 'METHOD_UNKNOWN']],
   UNAVAILABLE: [
     [/runs? an older release|running a newer release/, 'OLDER_RELEASE'],
     [/\b(?:S3|token service) at http|S3 credentials/, 'S3_UNAVAILABLE'],

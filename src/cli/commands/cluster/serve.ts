@@ -170,6 +170,7 @@ async function runNode(
       consoleUrl,
       clientAddress,
       peerAddress,
+      peerTransport: config.peerTransport,
       healthAddress,
       dataDir,
       memoryLimitBytes,
