@@ -73,6 +73,7 @@ export default {
     { from: { pathNot: RAFT }, to: { path: 'node_modules/' } },
     { from: { pathNot: RAFT }, to: { dependencyTypes: ['core'] } },
     allow('^src/index\\.ts$', '^src/client/'),
+    allow('^src/grpc-js\\.ts$', '^src/(client/|index\\.ts$)'),
     allow('^src/testing/', '^src/index\\.ts$'),
     allowTypes('^src/index\\.ts$', '^src/rpc/message-stream\\.ts$'),
     allowTypes('^src/client/', '^src/raft/types\\.ts$'),

@@ -217,13 +217,59 @@ function packagesIn(metafile) {
  * module for `balsa-client`.
  *
  * @param {string} dist the build directory
- * @param {string} file
+ * @param {string} outdir
  * @param {'cjs' | 'esm'} format
  */
-export async function bundleClient(dist, file, format) {
+export async function bundleClient(dist, outdir, format) {
+  const extension = format === 'cjs' ? 'cjs' : 'js'
   // Compacted to keep `balsa-client` under 1 MB. The ES module, which most programs load, keeps its identifiers.
   const compact = { minifyWhitespace: true, minifyIdentifiers: format === 'cjs', lineLimit: 200 }
-  await bundle(dist, { entryPoints: ['index.js'], outfile: file, format, minifySyntax: true, ...compact })
+  const output = { outdir, outExtension: { '.js': `.${extension}` }, format }
+  await bundle(dist, { entryPoints: ['index.js'], ...output, minifySyntax: true, ...compact })
+  await bundle(dist, {
+    entryPoints: ['grpc-js.js'],
+    ...output,
+    plugins: [
+      external(/^\.\/index\.js$/, `./index.${extension}`),
+      external(/grpc-js-stack/, './grpc-js-stack.cjs'),
+    ],
+  })
+}
+
+/**
+ * Bundles the library's adapter for grpc-js, which both formats share.
+ *
+ * @param {string} dist
+ */
+export async function bundleGrpcJsStack(dist) {
+  const path = join(import.meta.dirname, 'peer-grpc.cjs')
+  await bundle(dist, {
+    entryPoints: ['client/network/grpc-js-stack.js'],
+    outfile: 'grpc-js-stack.cjs',
+    format: 'cjs',
+    minify: true,
+    lineLimit: 200,
+    plugins: [
+      {
+        name: 'peer-grpc',
+        setup: (build) =>
+          build.onResolve({ filter: /^@grpc\/grpc-js/ }, ({ importer }) =>
+            importer === path ? { external: true } : { path },
+          ),
+      },
+    ],
+  })
+}
+
+/**
+ * Leaves a module out of a bundle, which imports `path` instead.
+ *
+ * @param {RegExp} filter
+ * @param {string} path
+ * @returns {import('esbuild').Plugin}
+ */
+function external(filter, path) {
+  return { name: path, setup: (build) => build.onResolve({ filter }, () => ({ path, external: true })) }
 }
 
 /**
@@ -240,15 +286,12 @@ export async function bundleTesting(dist) {
     packages: 'external',
     external: [TRACING],
   })
-  const library = { path: '../index.cjs', external: true }
   await bundle(dist, {
     entryPoints: ['testing/index.js'],
     outfile: 'testing/index.cjs',
     format: 'cjs',
     define: { 'import.meta.dirname': '__dirname' },
-    plugins: [
-      { name: 'library', setup: (it) => it.onResolve({ filter: /^\.\.\/index\.js$/ }, () => library) },
-    ],
+    plugins: [external(/^\.\.\/index\.js$/, '../index.cjs')],
   })
 }
 
@@ -426,6 +469,8 @@ export async function bundleTypes(root) {
   const types = `/// <reference types="node" />\n${joined.replaceAll(/^\s*#private;\n/gm, '')}`
   const testing = readFileSync(join(dist, 'testing', 'index.d.ts'), 'utf8')
   writeFileSync(join(dist, 'testing', 'index.d.cts'), testing.replace('../index.ts', '../index.cjs'))
+  writeFileSync(join(dist, 'grpc-js.d.ts'), "export * from './index.js'\n")
+  writeFileSync(join(dist, 'grpc-js.d.cts'), "export * from './index.cjs'\n")
   for (const name of ['index.d.ts', 'index.d.cts']) writeFileSync(join(dist, name), types)
   return true
 }

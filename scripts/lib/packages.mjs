@@ -117,7 +117,10 @@ async function writeClient(root, dir) {
     engines,
     main: './dist/index.js',
     types: './dist/index.d.ts',
-    exports: { '.': exports['.'], './package.json': './package.json' },
+    typesVersions: { '*': { 'grpc-js': [exports['./grpc-js'].types] } },
+    exports: { '.': exports['.'], './grpc-js': exports['./grpc-js'], './package.json': './package.json' },
+    peerDependencies: { '@grpc/grpc-js': '^1.14.0' },
+    peerDependenciesMeta: { '@grpc/grpc-js': { optional: true } },
   }
   writeFileSync(join(dir, 'package.json'), JSON.stringify(manifest, undefined, 2))
   copyFileSync(join(root, 'LICENSE'), join(dir, 'LICENSE'))
@@ -128,8 +131,10 @@ async function writeClient(root, dir) {
   writeFileSync(join(dir, 'README.md'), `# balsa-client\n\n${intro}\n\n${example}\n${index.join('\n')}\n`)
 
   mkdirSync(join(dir, 'dist'))
-  await bundleClient(dist, join(dir, 'dist', 'index.js'), 'esm')
-  for (const name of ['index.cjs', 'index.d.cts']) copyFileSync(join(dist, name), join(dir, 'dist', name))
+  await bundleClient(dist, join(dir, 'dist'), 'esm')
+  const grpcJs = ['grpc-js.cjs', 'grpc-js.d.cts', 'grpc-js.d.ts', 'grpc-js-stack.cjs']
+  for (const name of ['index.cjs', 'index.d.cts', ...grpcJs])
+    copyFileSync(join(dist, name), join(dir, 'dist', name))
   // Both formats have the same declarations, and a second copy would take 7% of the package.
   writeFileSync(join(dir, 'dist', 'index.d.ts'), "export * from './index.cjs'\n")
 

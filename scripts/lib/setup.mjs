@@ -15,7 +15,15 @@ import {
 } from 'node:fs'
 import { constants } from 'node:os'
 import { join } from 'node:path'
-import { bundleClient, bundleProgram, bundleTesting, bundleTypes, compile, hasTypes } from './bundles.mjs'
+import {
+  bundleClient,
+  bundleGrpcJsStack,
+  bundleProgram,
+  bundleTesting,
+  bundleTypes,
+  compile,
+  hasTypes,
+} from './bundles.mjs'
 import { takeLock } from './lock.mjs'
 
 const ON_WINDOWS = process.platform === 'win32'
@@ -199,7 +207,8 @@ async function build(root) {
     return false
   }
   await bundleProgram(join(root, tempDir))
-  await bundleClient(join(root, tempDir), join(root, tempDir, 'index.cjs'), 'cjs')
+  await bundleClient(join(root, tempDir), join(root, tempDir), 'cjs')
+  await bundleGrpcJsStack(join(root, tempDir))
   await bundleTesting(join(root, tempDir))
   writeFileSync(join(root, tempDir, 'commit'), commit)
   // Use the hash from before the build, so that edits made during the build trigger another one.

@@ -23,6 +23,7 @@ import { Updates } from './keys/updates.ts'
 import { guardLearnedAddresses } from './dispatch/learned-addresses.ts'
 import { renewingRuntime } from './access/renewing-runtime.ts'
 import type { ClientDeps } from './deps.ts'
+import type { ClientStack } from '../rpc/stack.ts'
 
 const DEFAULT_TIMEOUT_MS = 5000
 
@@ -42,14 +43,14 @@ const TLS_OPTIONS = new Set<string>(['ca', 'cert', 'key', 'serverName'] satisfie
 const LOGIN_OPTIONS = new Set(['user', 'password', 'token', 'tokenFile', 'getToken'])
 
 /** Validates a client's options, and wires up its parts. Throws InvalidArgumentError. */
-export function createDeps(options: ClientOptions, simulated?: Runtime): ClientDeps {
+export function createDeps(options: ClientOptions, simulated?: Runtime, stack?: ClientStack): ClientDeps {
   const checked: Partial<ClientOptions> = checkOptions(options, CLIENT_OPTIONS) ?? {}
   const addresses = new Addresses(checkEndpoints(checked.endpoints))
   const tls = checkOptions(checked.tls, TLS_OPTIONS) ?? (usesTls(checked.endpoints!) ? {} : undefined)
   const login = checkOptions(checked.login, LOGIN_OPTIONS)
   const isRenewing = login !== undefined && ('tokenFile' in login || 'getToken' in login)
   const headers = clientHeaders(isRenewing ? undefined : login, checked.name)
-  let runtime = simulated ?? systemRuntime(tls && dialTls(tls), headers)
+  let runtime = simulated ?? systemRuntime(tls && dialTls(tls), headers, stack)
   runtime.useHeaders?.(headers)
   if (isRenewing) runtime = renewingRuntime(runtime, login, headers)
   const timeoutMs = checkTimeout(checked.timeoutMs ?? DEFAULT_TIMEOUT_MS)

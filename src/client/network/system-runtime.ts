@@ -3,6 +3,7 @@ import { hostname } from 'node:os'
 import { clearInterval, setInterval } from 'node:timers'
 import { systemClock } from '../../common/clock.ts'
 import type { DialOptions } from '../../rpc/dialed-connection.ts'
+import type { ClientStack } from '../../rpc/stack.ts'
 import type { DialTls } from '../../rpc/tls/dialer.ts'
 import { grpcConnector } from './grpc-connector.ts'
 import type { Runtime } from './runtime.ts'
@@ -11,10 +12,10 @@ import type { Runtime } from './runtime.ts'
 const MAX_INTERVAL_MS = 2 ** 31 - 1
 
 /** The real runtime. Its timers and connections do not keep the process alive. */
-export function systemRuntime(tls?: DialTls, headers?: DialOptions['headers']): Runtime {
+export function systemRuntime(tls?: DialTls, headers?: DialOptions['headers'], stack?: ClientStack): Runtime {
   return {
-    connector: grpcConnector(tls, headers),
-    anonymous: grpcConnector(tls),
+    connector: grpcConnector(tls, headers, undefined, stack),
+    anonymous: grpcConnector(tls, undefined, undefined, stack),
     clock: systemClock(),
     random: Math.random,
     randomInt,
