@@ -34,6 +34,7 @@ export abstract class GrpcJsCall implements CallStream {
   #queue: (Buffer | (() => void))[] = []
   #call: (Readable & Writable) | undefined
   #isPaused = false
+  #deferredRead: (() => void) | undefined
 
   constructor(owner: CallOwner) {
     this.#owner = owner
@@ -71,6 +72,9 @@ export abstract class GrpcJsCall implements CallStream {
   resume(): void {
     this.#isPaused = false
     this.#call?.resume()
+    const read = this.#deferredRead
+    this.#deferredRead = undefined
+    if (read !== undefined) process.nextTick(read)
   }
 
   arriving(): void {
@@ -92,6 +96,12 @@ export abstract class GrpcJsCall implements CallStream {
   protected start(call: Readable & Writable): void {
     this.#call = call
     if (this.#isPaused) call.pause()
+    // A paused stream of objects would read 16 more messages, whatever their size.
+    const read = call._read.bind(call, 1)
+    call._read = () => {
+      if (this.#isPaused) this.#deferredRead = read
+      else read()
+    }
     // The status, or the `cancelled` event, reports it.
     call.on('error', () => {})
     this.on('data', (message: Buffer) => {

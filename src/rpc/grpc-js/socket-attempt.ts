@@ -88,11 +88,10 @@ export class ChannelAttempt extends EventEmitter implements SocketAttempt {
     this.client.makeUnaryRequest('/', asBytes, asBytes, Buffer.alloc(0), (error) => {
       if (this.#isDestroyed) return
       const [, code] = /\bconnect (E[A-Z]+)/.exec(error!.details) ?? []
+      const [, cause = error!.details] =
+        /Last error: Error: (.*)\. Resolution note/.exec(error!.details) ?? []
       this.destroy()
-      this.emit(
-        'error',
-        Object.assign(new Error(error!.details), { code, syscall: 'connect', address, port }),
-      )
+      this.emit('error', Object.assign(new Error(cause), { code, syscall: 'connect', address, port }))
     })
   }
 }
