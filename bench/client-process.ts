@@ -10,6 +10,8 @@ export interface Task extends WorkloadOptions {
   readonly endpoints: readonly string[]
   /** Undefined disables TLS. */
   readonly tls?: ClientCertificates | undefined
+  /** True if the library runs on grpc-js. */
+  readonly grpcJs?: boolean | undefined
   readonly op: Op
   /** The number of concurrent operations in this process. */
   readonly inFlight: number
@@ -28,7 +30,8 @@ export type Report =
   | { readonly type: 'failed'; readonly text: string }
 
 async function runTask(task: Task): Promise<void> {
-  await using client = new BalsaClient({ endpoints: [...task.endpoints], tls: task.tls })
+  const Client = task.grpcJs ? (await import('../src/grpc-js.ts')).BalsaClient : BalsaClient
+  await using client = new Client({ endpoints: [...task.endpoints], tls: task.tls })
   const { run, writes } = workloadOf(task.op, client, task)
   sendReport({ type: 'begun' })
   const counted = await count({ ...task, run })

@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises'
 import Table from 'cli-table3'
-import { Command } from 'commander'
+import { Command, Option } from 'commander'
 import { measureArchive } from './archive.ts'
 import { startBalsa } from './clusters/balsa.ts'
 import { measureKeyMemory } from './key-memory.ts'
@@ -79,6 +79,15 @@ const program = new Command('npm run bench --')
     0,
   )
   .option('--tls', 'compare a cluster without TLS to one with TLS')
+  .addOption(
+    new Option('--grpc-js', 'run the clients and the traffic between nodes on grpc-js').conflicts([
+      'tls',
+      'leases',
+      'archive',
+      'console',
+      'keyMemory',
+    ]),
+  )
   .option('--endpoints <list>', 'use a running cluster instead of starting one', listOf(String))
   .option('--base-port <port>', 'first port to try for the cluster', wholeNumber, 21_001)
   .option('--json', 'print one JSON object per line')
@@ -105,6 +114,7 @@ async function bench(options: Options): Promise<void> {
   const { nodes, basePort, delay: delayMs, ops } = options
   // Fast writes are enabled only if a measured operation uses them.
   const flags = ['--write-mode', ops.some(isFast) ? 'nilext' : 'raft']
+  if (options.grpcJs) flags.push('--peer-transport', 'grpc-js')
   await using cluster = await startBalsa({ nodes, basePort, delayMs, flags })
   await load(options, cluster)
 }

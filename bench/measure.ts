@@ -13,6 +13,8 @@ export interface MeasureOptions {
   readonly ops: readonly Op[]
   readonly inFlight: readonly number[]
   readonly clients: number
+  /** See `Task`. */
+  readonly grpcJs?: boolean
   readonly keys: number
   readonly keysDistribution: KeyDistribution
   readonly valueBytes: readonly number[]
@@ -112,7 +114,7 @@ async function measureRow(
   const task = { endpoints, tls, op, inFlight, keys, valueBytes, percent, distribution: keysDistribution }
   const times = { warmUpMs, measureMs: options.seconds * 1000 }
   const [{ row, writes, firstError }, scanned] = await Promise.all([
-    clients.measure({ ...task, ...times }, () => {
+    clients.measure({ ...task, ...times, grpcJs: options.grpcJs }, () => {
       warmUpTimer = setTimeout(() => costs.begin(), warmUpMs)
     }),
     scanners.measure({ ...task, ...times, op: 'scan', inFlight: options.scans }, () => {}),

@@ -48,7 +48,7 @@ export const SECTIONS: readonly Section[] = Object.freeze([
   { name: 'ratios', seconds: 600, needsEtcd: true, diskBytes: 10e9, measure: ratios },
   { name: 'duel', seconds: 220, needsEtcd: true, measure: duel },
   { name: 'serial', seconds: 90, needsEtcd: true, measure: serial },
-  { name: 'throughput', seconds: 40, measure: throughput },
+  { name: 'throughput', seconds: 80, measure: throughput },
   { name: 'failover', seconds: 95, measure: failover },
   { name: 'overload', seconds: 900, needsEtcd: true, measure: overload },
   { name: 'fast', seconds: 15, measure: fastWrites },
@@ -98,8 +98,9 @@ async function runDuel(
 
 async function throughput({ programs, quick }: Context): Promise<Measurement> {
   const size = quick ? '--keys 1000 --seconds 1 --warm-up 0' : '--keys 100000 --seconds 2 --warm-up 1'
-  const rows = await programs.run<Row>(LOAD, words(`--ops put,get,lease-get --in-flight 1,16,256 ${size}`))
-  return { markdown: tables.throughputTable(rows) }
+  const args = words(`--ops put,get,lease-get --in-flight 1,16,256 ${size}`)
+  const builtin = await programs.run<Row>(LOAD, args)
+  return { markdown: tables.throughputTable(builtin, await programs.run<Row>(LOAD, [...args, '--grpc-js'])) }
 }
 
 async function failover({ programs, quick }: Context): Promise<Measurement> {

@@ -83,14 +83,16 @@ export function duelTable(
   return [table, ...warnings.map((warning) => `Warning: ${warning}.`)].join('\n\n')
 }
 
-export function throughputTable(rows: readonly Row[]): string {
-  const levels = levelsOf(rows)
-  const body = Object.entries({ put: 'Put', get: 'Get', 'lease-get': 'Lease read' }).map(([op, name]) => [
-    name,
-    ...levels.map((inFlight) => {
+export function throughputTable(builtin: readonly Row[], grpcJs: readonly Row[]): string {
+  const levels = levelsOf(builtin)
+  const cellsOf = (rows: readonly Row[], op: string): string[] =>
+    levels.map((inFlight) => {
       const { opsPerSecond, p50, p99 } = find(rows, { op, inFlight })
       return `${whole(opsPerSecond)} (${p50.toFixed(1)}, ${p99.toFixed(1)})`
-    }),
+    })
+  const body = Object.entries({ put: 'Put', get: 'Get', 'lease-get': 'Lease read' }).flatMap(([op, name]) => [
+    [name, ...cellsOf(builtin, op)],
+    ['… on grpc-js', ...cellsOf(grpcJs, op)],
   ])
   return markdownTable(['In flight', ...levels.map(String)], body)
 }

@@ -81,7 +81,11 @@ describe('the tables of the performance page', () => {
     const rows = ['put', 'get', 'lease-get'].map(
       (op, i) => ({ op, inFlight: 1, opsPerSecond: 1000 * (i + 1), p50: 0.24, p99: 11 }) as Row,
     )
-    assert.match(throughputTable(rows), /^\| Lease read \| 3,000 \(0\.2, 11\.0\) \|$/m)
+    const slower = rows.map((row) => ({ ...row, opsPerSecond: row.opsPerSecond / 2 }))
+    assert.match(
+      throughputTable(rows, slower),
+      /^\| Lease read \| 3,000 \(0\.2, 11\.0\) \|\n\| … on grpc-js \| 1,500 /m,
+    )
   })
 
   it('show the median downtime of faults that the benchmark injects', () => {
