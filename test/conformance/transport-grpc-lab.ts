@@ -5,7 +5,7 @@ import type { NodeId } from '../../src/raft/types.ts'
 import { dialPeers, PEER_WINDOW_BYTES, peerDialOptions, peerKeepalive } from '../../src/transport/dialing.ts'
 import { StreamTransport } from '../../src/transport/stream-transport.ts'
 import { MAX_MESSAGE_BYTES } from '../../src/wire/message-size.ts'
-import { testServer } from '../rpc/support.ts'
+import { stack, testServer, type TestStack } from '../rpc/support.ts'
 import {
   CLUSTER,
   poll,
@@ -103,7 +103,10 @@ const ELECTION_MS = 1500
 const SILENT = { info: () => {}, warn: () => {} }
 
 /** Nodes with their own gRPC servers, each behind a proxy. */
-export async function grpcLab(ids: readonly NodeId[] = ['n1', 'n2', 'n3']): Promise<GrpcLab> {
+export async function grpcLab(
+  ids: readonly NodeId[] = ['n1', 'n2', 'n3'],
+  stacks: Readonly<Record<NodeId, TestStack>> = {},
+): Promise<GrpcLab> {
   const fronts = new Map(ids.map((id) => [id, new TcpProxy()]))
   for (const front of fronts.values()) await front.listen()
   const running = new Set<LabNode>()
@@ -121,9 +124,10 @@ export async function grpcLab(ids: readonly NodeId[] = ['n1', 'n2', 'n3']): Prom
         )
       const self = { id, incarnation: options.incarnation ?? 1, clientAddress: `client of ${id}` }
       const clock = options.clock ?? systemClock()
+      const nodeStack = stacks[id] ?? stack
       const transport = new StreamTransport({
         self,
-        dial: dialPeers(peerDialOptions(self, electionMs, clock)),
+        dial: dialPeers({ ...peerDialOptions(self, electionMs, clock), stack: nodeStack.client }),
         clusterId: options.clusterId ?? CLUSTER,
         peers: addresses(options.peers ?? usualPeers(id)),
         electionMs,
@@ -133,6 +137,7 @@ export async function grpcLab(ids: readonly NodeId[] = ['n1', 'n2', 'n3']): Prom
         ...(options.maxUnsentBytes && { maxUnsentBytes: options.maxUnsentBytes }),
       })
       const server = testServer({
+        stack: nodeStack.server,
         maxMessageBytes: MAX_MESSAGE_BYTES,
         windowBytes: PEER_WINDOW_BYTES,
         keepalive: peerKeepalive(electionMs, clock),

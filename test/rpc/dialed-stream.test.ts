@@ -5,12 +5,12 @@ import { connect, createServer, Socket, type AddressInfo, type Server as NetServ
 import { afterEach, describe, it } from 'node:test'
 import { status } from '@grpc/grpc-js'
 import { systemClock } from '../../src/common/clock.ts'
-import { Hosts } from '../../src/rpc/hosts.ts'
 import { Keepalive } from '../../src/rpc/keepalive.ts'
 import type { StreamStatus } from '../../src/rpc/message-stream.ts'
 import { TcpProxy } from '../conformance/transport-grpc-lab.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { until } from '../support/until.ts'
+import { fakeHosts, isGrpcJs, notOnGrpcJs } from './stacks.ts'
 import { Acceptor, closeAll, closeLater, dial } from './support.ts'
 
 afterEach(closeAll)
@@ -107,7 +107,8 @@ describe('a dialed stream', () => {
       await ear.until(() => ear.ends.length > 0)
       const why = ear.ends[0] as StreamStatus
       assert.equal(why.code, expected.get(code) ?? status.INTERNAL, `code ${code}: ${why.details}`)
-      assert.equal(why.unprocessed, code === NGHTTP2_REFUSED_STREAM ? true : undefined)
+      // grpc-js reports a refusal only as a text, which is no proof.
+      assert.equal(why.unprocessed, code === NGHTTP2_REFUSED_STREAM && !isGrpcJs() ? true : undefined)
     }
   })
 
@@ -137,19 +138,23 @@ describe('a dialed stream', () => {
     }
   })
 
-  it('reports invalid addresses and unknown hosts', async () => {
-    for (const address of ['nowhere', 'db.1:7001', '10.0.0.300:1', 'a?b:1', '127.0.0.1:70000']) {
-      const { ear } = dial(address)
-      await ear.until(() => ear.ends.length > 0)
-      const { code, details } = ear.ends[0] as StreamStatus
-      assert.equal(code, status.UNAVAILABLE)
-      assert.match(
-        details,
-        /ENOTFOUND|EAI_AGAIN|EINVAL|ENETUNREACH|ECONNREFUSED|EADDRNOTAVAIL/,
-        `${address}: ${details}`,
-      )
-    }
-  })
+  it(
+    'reports invalid addresses and unknown hosts',
+    notOnGrpcJs('these fail before a stack is used'),
+    async () => {
+      for (const address of ['nowhere', 'db.1:7001', '10.0.0.300:1', 'a?b:1', '127.0.0.1:70000']) {
+        const { ear } = dial(address)
+        await ear.until(() => ear.ends.length > 0)
+        const { code, details } = ear.ends[0] as StreamStatus
+        assert.equal(code, status.UNAVAILABLE)
+        assert.match(
+          details,
+          /ENOTFOUND|EAI_AGAIN|EINVAL|ENETUNREACH|ECONNREFUSED|EADDRNOTAVAIL/,
+          `${address}: ${details}`,
+        )
+      }
+    },
+  )
 
   it('reaches an IPv6 address and a host name, and sends the target', async (t) => {
     const authorities: unknown[] = []
@@ -157,17 +162,19 @@ describe('a dialed stream', () => {
       authorities.push(headers[':authority'])
       stream.respond({ ':status': 200, 'grpc-status': '0' }, { endStream: true })
     })
-    server.listen(0, '::')
+    server.listen(0, '::1')
     const [error] = (await Promise.race([once(server, 'listening'), once(server, 'error')])) as unknown[]
     if (error !== undefined) return t.skip('no IPv6 here')
     closeLater(() => server.close())
     const { port } = server.address() as AddressInfo
-    for (const host of ['[::1]', 'localhost', '127.0.0.1']) {
-      const { ear } = dial(`${host}:${port}`)
+    const { address } = await listener((socket) => server.emit('connection', socket))
+    const targets = [`[::1]:${port}`, address.replace('127.0.0.1', 'localhost'), address]
+    for (const target of targets) {
+      const { ear } = dial(target)
       await ear.until(() => ear.ends.length > 0)
       assert.deepEqual(ear.ends, [undefined])
     }
-    assert.deepEqual(authorities, [`[::1]:${port}`, `localhost:${port}`, `127.0.0.1:${port}`])
+    assert.deepEqual(authorities, targets)
   })
 
   it('closes if the other side ends it without a status', async () => {
@@ -178,7 +185,9 @@ describe('a dialed stream', () => {
     })
     const { ear } = dial(address)
     await ear.until(() => ear.ends.length > 0)
-    assert.deepEqual(ear.ends, [{ code: status.UNAVAILABLE, details: 'the connection was lost' }])
+    // grpc-js cannot distinguish this from a reset.
+    if (isGrpcJs()) assert.equal((ear.ends[0] as StreamStatus).isReset, true)
+    else assert.deepEqual(ear.ends, [{ code: status.UNAVAILABLE, details: 'the connection was lost' }])
   })
 
   it('leaks no connection when aborted, even if the server never responded', async () => {
@@ -291,7 +300,7 @@ describe('a dialed stream', () => {
     /** A host name with fake addresses. */
     class FakeHost {
       readonly clock = new ManualClock({ realTurns: true })
-      readonly hosts = new Hosts(this)
+      readonly hosts = fakeHosts(this)
       readonly sockets: Socket[] = []
       dialled: string[] = []
       /** The sockets that were open when a server responded. */
@@ -393,6 +402,7 @@ describe('a dialed stream', () => {
       const late = dial('name:7001', { hosts: name.hosts })
       await until('the next address', () => name.dialled.length === 1)
       name.clock.pass(250)
+      await until('the next address', () => name.dialled.length === 2)
       late.stream.abort()
       assert.deepEqual(
         name.sockets.map(({ destroyed }) => destroyed),

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { afterEach, describe, it } from 'node:test'
 import { compressionAlgorithms, status, type ServiceError, type StatusObject } from '@grpc/grpc-js'
 import type { DialOptions } from '../../src/rpc/dialed-connection.ts'
+import { isGrpcJs } from './stacks.ts'
 import { Acceptor, closeAll, dial, dialByGrpc, MAX_BYTES, type Accepted, type Dialed } from './support.ts'
 
 const OK = undefined
@@ -107,7 +108,9 @@ describe('a stream to a server', () => {
     near.stream.resume()
     await near.ear.until(() => near.ear.ends.length > 0)
     const details = 'the peer canceled the call'
-    assert.deepEqual(near.ear.ends, [{ code: status.CANCELLED, details, isReset: true }])
+    // A grpc-js server cannot reset a stream, so it drops the connection.
+    const lost = { code: status.UNAVAILABLE, details: 'the connection was lost' }
+    assert.deepEqual(near.ear.ends, [isGrpcJs() ? lost : { code: status.CANCELLED, details, isReset: true }])
     assert.ok(near.ear.bytes < 2 * MAX_BYTES)
     assert.deepEqual(far.ear.ends, [])
   })

@@ -11,6 +11,15 @@ const { path } = exchangeMethod
 /** The maximum message size that an `Acceptor` accepts. */
 export const MAX_BYTES = 1024 * 1024
 
+/** An absent side runs on our own HTTP/2. */
+export interface TestStack {
+  readonly client?: DialOptions['stack']
+  readonly server?: ServerOptions['stack']
+}
+
+/** The stack that the helpers use by default. See `runOnGrpcJs`. */
+export const stack: TestStack = {}
+
 const closing: (() => void)[] = []
 
 /** Closes everything that a test opened, in reverse order. */
@@ -28,7 +37,7 @@ export function testServer(more: Partial<ServerOptions> = {}): Server {
   const parts = { clock: systemClock(), logger: { warn: () => {} } }
   const connections = new OpenConnections({ max: 10_000, spare: 10, refusal: 'full' }, parts)
   const sizes = { maxRequestBytes: MAX_BYTES, maxMessageBytes: MAX_BYTES, windowBytes: 1 << 18 }
-  return new Server({ connections, ...sizes, ...more })
+  return new Server({ connections, stack: stack.server, ...sizes, ...more })
 }
 
 /** Records the events at one end of a stream, and lets tests wait for them. */
@@ -70,13 +79,17 @@ export interface Accepted {
 
 /** A server that gives each stream its own `RecordingListener`. */
 export class Acceptor {
-  readonly #server = testServer()
+  readonly #server: Server
   readonly #waiting: ((accepted: Accepted) => void)[] = []
   readonly #accepted: Accepted[] = []
   address = ''
 
-  static async start(): Promise<Acceptor> {
-    const acceptor = new Acceptor()
+  constructor(options: Partial<ServerOptions>) {
+    this.#server = testServer(options)
+  }
+
+  static async start(options: Partial<ServerOptions> = {}): Promise<Acceptor> {
+    const acceptor = new Acceptor(options)
     await acceptor.#listen()
     closing.push(() => acceptor.stop())
     return acceptor
@@ -113,7 +126,7 @@ export interface Dialed {
 /** Dials as Balsa does. */
 export function dial(address: string, options: DialOptions = {}): Dialed {
   const ear = new RecordingListener()
-  const stream = new DialedStream(address, path, options, ear)
+  const stream = new DialedStream(address, path, { stack: stack.client, ...options }, ear)
   closing.push(() => stream.abort())
   return { stream, ear }
 }

@@ -16,10 +16,14 @@ import type { Server, ServerOptions } from '../../src/rpc/server.ts'
 import { decodeErrorDetail, ERROR_TRAILER } from '../../src/wire/errors/error-detail.ts'
 import { kvMethods } from '../../src/wire/services.ts'
 import { until } from '../support/until.ts'
+import { isGrpcJs, notOnGrpcJs } from './stacks.ts'
 import { testServer } from './support.ts'
 
 const MAX_BYTES = 1000
 const PATH = kvMethods.Put.path
+
+const PARTIAL_MESSAGES = notOnGrpcJs('grpc-js passes on only whole messages')
+const OWN_HEADER_CHECKS = notOnGrpcJs('grpc-js has its own checks of headers')
 
 /** The outcome of a stream. */
 interface CallResult {
@@ -107,7 +111,7 @@ describe('unary calls', () => {
     handler = echo
     const { headers, trailers, body } = await asked(frame(Buffer.from('ab')))
     assert.equal(headers[':status'], 200)
-    assert.equal(headers['content-type'], 'application/grpc')
+    assert.equal(headers['content-type'], isGrpcJs() ? 'application/grpc+proto' : 'application/grpc')
     assert.deepEqual(body, frame(Buffer.from('abab')))
     assert.equal(trailers['grpc-status'], '0')
   })
@@ -173,7 +177,7 @@ describe('unary calls', () => {
     assert.equal((await asked(frame(Buffer.from('next')))).trailers['grpc-status'], '0')
   })
 
-  it('reject invalid and oversized messages', async () => {
+  it('reject invalid and oversized messages', PARTIAL_MESSAGES, async () => {
     handler = () => assert.fail('it was taken for a message')
     const whole = frame(Buffer.from('message'))
     const large = frame(Buffer.alloc(MAX_BYTES + 1))
@@ -208,7 +212,8 @@ describe('unary calls', () => {
     handler = echo
     const stream = open()
     const answer = answerTo(stream)
-    stream.write(frame(Buffer.alloc(MAX_BYTES + 1)).subarray(0, 5))
+    const large = frame(Buffer.alloc(MAX_BYTES + 1))
+    stream.write(isGrpcJs() ? large : large.subarray(0, 5))
     assert.equal((await answer).headers['grpc-status'], String(status.INVALID_ARGUMENT))
     // More than the stream and session windows can hold.
     for (let i = 0; i < 200; i++) stream.write(Buffer.alloc(1000))
@@ -228,7 +233,7 @@ describe('unary calls', () => {
     }
   })
 
-  it('may use gRPC compression', async () => {
+  it('may use gRPC compression', notOnGrpcJs('grpc-js decompresses, with its own errors'), async () => {
     handler = echo
     for (const [encoding, compress] of [
       ['gzip', gzipSync],
@@ -335,7 +340,9 @@ describe('unary calls', () => {
             }),
         ),
       )
-      assert.ok(lost.every(({ rstCode }) => rstCode === constants.NGHTTP2_ENHANCE_YOUR_CALM))
+      // A grpc-js server cannot reset a stream, so it sends a status.
+      const expected = isGrpcJs() ? constants.NGHTTP2_NO_ERROR : constants.NGHTTP2_ENHANCE_YOUR_CALM
+      assert.ok(lost.every(({ rstCode }) => rstCode === expected))
       assert.ok(streams.slice(0, 64).every(({ destroyed }) => !destroyed))
       assert.deepEqual([deaf.destroyed, deaf.closed], [false, false])
       deaf.destroy()
@@ -357,10 +364,13 @@ describe('unary calls', () => {
     const wrong = await asked(frame(Buffer.from('x'), 1), { 'grpc-encoding': 'snappy' })
     assert.equal(wrong.headers['grpc-status'], String(status.UNIMPLEMENTED))
     for (const { headers } of [right, wrong])
-      assert.equal(headers['grpc-accept-encoding'], 'identity,gzip,deflate')
+      assert.equal(
+        headers['grpc-accept-encoding'],
+        isGrpcJs() ? 'identity,deflate,gzip' : 'identity,gzip,deflate',
+      )
   })
 
-  it('are rejected individually if their metadata is too large', async () => {
+  it('are rejected individually if their metadata is too large', OWN_HEADER_CHECKS, async () => {
     handler = (call) => setTimeout(() => call.respond(call.request), 50)
     const metadata = new Metadata()
     metadata.set('baggage', 'x'.repeat(60_000))
@@ -377,7 +387,7 @@ describe('unary calls', () => {
     )
   })
 
-  it('report what is wrong with their headers', async () => {
+  it('report what is wrong with their headers', OWN_HEADER_CHECKS, async () => {
     handler = echo
     const cases: [more: Record<string, string>, status: RegExp][] = [
       [{ ':path': '/balsa.v1.Kv/Nothing' }, /^200 12$/],

@@ -1,7 +1,6 @@
 import { connect, Socket } from 'node:net'
 import { systemClock } from '../../src/common/clock.ts'
 import { Channel } from '../../src/rpc/channel.ts'
-import { Hosts } from '../../src/rpc/hosts.ts'
 import { TlsAcceptor } from '../../src/rpc/tls/acceptor.ts'
 import type { Credentials } from '../../src/rpc/tls/credentials.ts'
 import { PeerGuard } from '../../src/server/peer-guard.ts'
@@ -9,7 +8,8 @@ import { dialPeers, peerDialOptions } from '../../src/transport/dialing.ts'
 import { StreamTransport } from '../../src/transport/stream-transport.ts'
 import { exchangeMethod } from '../../src/wire/services.ts'
 import { CLUSTER, poll, Recorder } from '../conformance/transport-lab.ts'
-import { closeLater, RecordingListener, testServer } from '../rpc/support.ts'
+import { fakeHosts } from '../rpc/stacks.ts'
+import { closeLater, RecordingListener, stack, testServer } from '../rpc/support.ts'
 import { reservePorts } from '../support/ports.ts'
 
 /** Longer than `until` waits, so that no test passes thanks to a timeout or a periodic retry. */
@@ -58,13 +58,13 @@ export class NamedPeers {
     this.#port ||= (await reservePorts(1))[0]!
     await server.listen(ip, this.#port)
     this.#listening.add(ip)
-    const hosts = new Hosts({
+    const hosts = fakeHosts({
       clock,
       lookup: (name) => this.#lookUp(name),
       connect: (address, port) => this.#connect(address, port, source),
     })
     const self = { id, incarnation: 1, clientAddress: '' }
-    const options = { ...peerDialOptions(self, NEVER_MS, clock, tls), hosts }
+    const options = { ...peerDialOptions(self, NEVER_MS, clock, tls), hosts, stack: stack.client }
     const others = [...INCARNATIONS.keys()].filter((other) => other !== id)
     const peers = new Map(others.map((other) => [other, `${other}.peers:${this.#port}`]))
     const channels = new Map([...peers].map(([other, address]) => [other, new Channel(address, options)]))
