@@ -6,6 +6,9 @@ import type { MessageListener, MessageStream, StreamStatus } from './message-str
 import { status } from './status.ts'
 import { formatTimeout } from './timeouts.ts'
 
+/** Almost 25 days. A grpc-js server overflows on a longer timeout, and may end the call immediately. */
+const MAX_TIMEOUT_MS = 2_147_483_000
+
 /** Receives the result of a call. */
 export interface CallListener {
   succeeded(response: Uint8Array, trailers: Headers | undefined): void
@@ -44,7 +47,9 @@ export class Channel {
   ): Pick<MessageStream, 'abort'> {
     const { maxMessageBytes } = this.#options
     const headers: readonly Field[] =
-      timeoutMs === Infinity ? extraHeaders : [['grpc-timeout', formatTimeout(timeoutMs)], ...extraHeaders]
+      timeoutMs === Infinity
+        ? extraHeaders
+        : [['grpc-timeout', formatTimeout(Math.min(timeoutMs, MAX_TIMEOUT_MS))], ...extraHeaders]
     const attempt = (isFirst: boolean): ClientStream => {
       let response: Uint8Array | undefined
       const listener: MessageListener = {

@@ -34,6 +34,8 @@ export class Keepalive {
   #arrivals = 0
   /** The value of `bytesWritten` when the timer was set. */
   #written = 0
+  /** When to repeat an unacknowledged ping, if data is still arriving. */
+  #repeatAt = Infinity
 
   /** @param onTimeout called once, if nothing arrives in time */
   constructor(connection: Pingable, options: KeepaliveOptions, onTimeout: () => void) {
@@ -47,6 +49,7 @@ export class Keepalive {
   recordActivity(): void {
     this.#arrivals++
     this.#lastActivityAt = this.#options.clock.now()
+    if (this.#lastActivityAt >= this.#repeatAt && !this.#stopped) this.#sendPing()
   }
 
   /** Stops pinging, once the connection is closed. */
@@ -56,6 +59,7 @@ export class Keepalive {
   }
 
   #schedulePing(milliseconds = this.#options.everyMs): Timer {
+    this.#repeatAt = Infinity
     this.#written = this.#connection.bytesWritten
     return this.#options.clock.after(milliseconds, () => this.#pingIfIdle())
   }
@@ -73,6 +77,12 @@ export class Keepalive {
     const arrivalsBefore = this.#arrivals
     // If this process was stalled, the response may already have arrived. Process it first.
     this.#timer = clock.after(timeoutMs, () => clock.soon(() => this.#checkTimeout(arrivalsBefore)))
+    this.#sendPing()
+  }
+
+  #sendPing(): void {
+    const { clock, everyMs } = this.#options
+    this.#repeatAt = clock.now() + everyMs
     this.#connection.sendPing(() => {
       if (this.#stopped) return
       this.#timer.cancel()

@@ -295,15 +295,7 @@ class ClientConnection implements AcceptedConnection {
     unary: ReadonlyMap<string, UnaryHandler>,
     streams: ReadonlyMap<string, AcceptedHandler>,
   ) {
-    const {
-      connections,
-      forwarded = false,
-      keepalive,
-      maxMessageBytes,
-      scheduler,
-      stack,
-      windowBytes,
-    } = options
+    const { connections, forwarded = false, maxMessageBytes, scheduler, stack, windowBytes } = options
     this.#limits = options.limits ?? (forwarded ? PEER_LIMITS : CONNECTION_LIMITS)
     this.#account = options.accounts?.open(incoming.socket)
     this.#number = this.#account?.number ?? nextConnectionNumber()
@@ -324,7 +316,6 @@ class ClientConnection implements AcceptedConnection {
     this.#connection =
       stack?.(incoming.socket, this, {
         ...shared,
-        keepalive,
         maxMessageBytes,
         paths: [...unary.keys(), ...streams.keys()],
       }) ?? Connection.accept(incoming.socket, this, shared)

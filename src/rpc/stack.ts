@@ -3,12 +3,10 @@ import type { Duplex } from 'node:stream'
 import type { OpenSocket } from './hosts.ts'
 import type { Connection, ConnectionListener, ConnectionOptions } from './http2/connection.ts'
 import type { CallStream, StreamListener } from './http2/stream.ts'
-import type { KeepaliveOptions } from './keepalive.ts'
 
 export interface StackOptions extends ConnectionOptions {
   /** Default: no limit. */
   readonly maxMessageBytes?: number | undefined
-  readonly keepalive?: KeepaliveOptions | undefined
 }
 
 type AnyConnection = Pick<

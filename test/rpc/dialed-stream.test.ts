@@ -404,6 +404,7 @@ describe('a dialed stream', () => {
       name.clock.pass(250)
       await until('the next address', () => name.dialled.length === 2)
       late.stream.abort()
+      if (isGrpcJs()) await new Promise(setImmediate)
       assert.deepEqual(
         name.sockets.map(({ destroyed }) => destroyed),
         [true, true],

@@ -5,23 +5,13 @@ import type { ConnectionListener } from '../http2/connection.ts'
 import { ErrorCode } from '../http2/frames.ts'
 import type { StackOptions } from '../stack.ts'
 import type { CallOwner, GrpcJsCall } from './call.ts'
-
-/** A read of this many bytes is more than pings and window updates, so it holds a part of a message. */
-const MIN_DATA_BYTES = 256
-
-const MAX_TIMEOUT_MS = 2 ** 31 - 1
+import { AckFilter, PING_FRAME } from './pings.ts'
 
 /** The options that grpc-js has for both sides. */
-export function sharedOptions({ keepalive, maxMessageBytes = -1 }: StackOptions): ChannelOptions {
+export function sharedOptions({ maxMessageBytes = -1 }: StackOptions): ChannelOptions {
   return {
     'grpc.enable_channelz': 0,
     'grpc.max_receive_message_length': maxMessageBytes,
-    ...(keepalive && {
-      'grpc.keepalive_time_ms': Math.ceil(Math.min(keepalive.everyMs, keepalive.timeoutMs / 2)),
-      // `Keepalive` decides instead. grpc-js would give up on a slow link, where an acknowledgment waits behind data.
-      'grpc.keepalive_timeout_ms': MAX_TIMEOUT_MS,
-      'grpc.keepalive_permit_without_calls': 1,
-    }),
   }
 }
 
@@ -37,6 +27,7 @@ export abstract class GrpcJsConnection<Call extends GrpcJsCall> implements CallO
   #bridge: Duplex | undefined
   #onPong: (() => void) | undefined
   #events = 0
+  #hasWritten = false
 
   constructor(listener: ConnectionListener) {
     this.listener = listener
@@ -49,9 +40,12 @@ export abstract class GrpcJsConnection<Call extends GrpcJsCall> implements CallO
     return [...this.calls]
   }
 
-  /** grpc-js sends pings on its own schedule, so whatever arrives next counts as the acknowledgment. */
+  /** Whatever arrives next counts as the acknowledgment. */
   sendPing(onAck: () => void): void {
     this.#onPong = onAck
+    // Node writes only whole frames, and its settings must come first.
+    if (this.#hasWritten && this.#socket!.writable && !this.#socket!.writableNeedDrain)
+      this.#socket!.write(PING_FRAME)
   }
 
   deliver(event: () => void): void {
@@ -82,16 +76,20 @@ export abstract class GrpcJsConnection<Call extends GrpcJsCall> implements CallO
   }
 
   /** Returns the stream for grpc-js. Given the socket itself, Node's HTTP/2 would hide the traffic from us. */
-  protected bridge(socket: Duplex): Duplex {
+  protected bridge(socket: Duplex, prefaceBytes = 0): Duplex {
+    const acks = new AckFilter(prefaceBytes)
     const bridge = new Duplex({
       read: () => void socket.resume(),
-      writev: (chunks, done) =>
-        void socket.write(Buffer.concat(chunks.map(({ chunk }) => chunk as Buffer)), () => done()),
+      writev: (chunks, done) => {
+        this.#hasWritten = true
+        socket.write(Buffer.concat(chunks.map(({ chunk }) => chunk as Buffer)), () => done())
+      },
       final: (done) => void socket.end(() => done()),
     })
-    socket.on('data', (bytes: Buffer) => {
-      this.#received(bytes.length)
-      if (!bridge.push(bytes)) socket.pause()
+    socket.on('data', (chunk: Buffer) => {
+      const bytes = acks.filter(chunk)
+      this.#received(acks.sawData)
+      if (bytes.length > 0 && !bridge.push(bytes)) socket.pause()
     })
     socket.on('error', (error: Error) => {
       this.closeReason ??= describeSocketError(error)
@@ -108,11 +106,11 @@ export abstract class GrpcJsConnection<Call extends GrpcJsCall> implements CallO
     return (this.#bridge = bridge)
   }
 
-  #received(bytes: number): void {
+  #received(hasData: boolean): void {
     this.listener.onActivity?.()
     this.#onPong?.()
     this.#onPong = undefined
-    if (bytes < MIN_DATA_BYTES) return
+    if (!hasData) return
     // grpc-js reports only whole messages, but on a slow link a part of one may be the only sign of life.
     const events = this.#events
     setImmediate(() => {

@@ -1,7 +1,7 @@
 import type { MethodDefinition, Server, ServerDuplexStream, ServiceDefinition } from '@grpc/grpc-js'
 import type { Duplex } from 'node:stream'
 import type { ConnectionListener } from '../http2/connection.ts'
-import { ErrorCode } from '../http2/frames.ts'
+import { ErrorCode, PREFACE } from '../http2/frames.ts'
 import type { IncomingConnection, ServerStack } from '../stack.ts'
 import { status } from '../status.ts'
 import { formatTimeout } from '../timeouts.ts'
@@ -43,6 +43,8 @@ class ServerConnection extends GrpcJsConnection<ServerCall> implements IncomingC
       ...sharedOptions(options),
       ...(limits && { 'grpc.max_concurrent_streams': limits.streams }),
     })
+    // Clients use every other stream id.
+    let callsLeft = (limits?.lastStream ?? Infinity) / 2
     const handle = (call: Call): void =>
       this.deliver(() => {
         if (this.isClosed) return
@@ -50,6 +52,7 @@ class ServerConnection extends GrpcJsConnection<ServerCall> implements IncomingC
         stream.backlog = backlog
         this.calls.add(stream)
         stream.listen(listener.requested?.(stream, toHeaders(reservedFieldsOf(call), call.metadata)))
+        if (--callsLeft <= 0) this.drain()
       })
     const declared = Object.keys(definition).map((path) => [path, handle] as const)
     if (declared.length > 0) server.addService(definition, Object.fromEntries(declared))
@@ -59,7 +62,7 @@ class ServerConnection extends GrpcJsConnection<ServerCall> implements IncomingC
     // If the port has TLS, the socket has already passed it.
     server
       .createConnectionInjector(grpc.ServerCredentials.createInsecure())
-      .injectConnection(this.bridge(socket))
+      .injectConnection(this.bridge(socket, PREFACE.length))
     this.#server = server
   }
 

@@ -16,14 +16,16 @@ const SCHEME = 'balsa-address'
 export function registerResolver({ experimental }: Grpc): void {
   class FixedResolver implements experimental.Resolver {
     readonly updateResolution: () => void
+    readonly destroy: () => void
     constructor(_target: unknown, listener: experimental.ResolverListener, options: ChannelOptions) {
       const pending = [{ addresses: [options[SCHEME] as experimental.SubchannelAddress] }]
-      this.updateResolution = () => {
-        if (pending.length > 0)
-          process.nextTick(listener, { ok: true, value: pending.splice(0) }, {}, null, '')
-      }
+      this.updateResolution = () =>
+        process.nextTick(() => {
+          if (pending.length > 0) listener({ ok: true, value: pending.splice(0) }, {}, null, '')
+        })
+      // A late result would revive a closed channel, which would then redial forever.
+      this.destroy = () => void pending.pop()
     }
-    destroy(): void {}
     static getDefaultAuthority = (): string => 'localhost'
   }
   experimental.registerResolver(SCHEME, FixedResolver)
@@ -67,7 +69,8 @@ export class ChannelAttempt extends EventEmitter implements SocketAttempt {
     this.#isDestroyed = true
     this.proceed = undefined
     this.client.close()
-    if (this.#socket === undefined) this.#abort.abort()
+    // grpc-js may be about to call `net.connect`, which leaks a socket if the signal is already aborted.
+    if (this.#socket === undefined) setImmediate(() => this.#abort.abort())
     else this.#socket.destroy()
   }
 
@@ -101,12 +104,15 @@ function lendingCredentials(
   connect: experimental.SecureConnector['connect'],
 ): ChannelCredentials {
   const none = grpc.CallCredentials.createEmpty()
+  let attempts = 0
   class LendingCredentials extends grpc.ChannelCredentials {
     _isSecure = () => false
     _equals = (other: ChannelCredentials): boolean => other === this
     _createSecureConnector = () => ({
       connect,
-      waitForReady: () => Promise.resolve(),
+      // After a failure, grpc-js would dial once more, even if the channel has been closed.
+      waitForReady: () =>
+        attempts++ === 0 ? Promise.resolve() : Promise.reject(new Error('the connection has ended')),
       getCallCredentials: () => none,
       destroy() {},
     })
