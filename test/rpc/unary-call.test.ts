@@ -363,7 +363,8 @@ describe('unary calls', () => {
     const right = await asked(frame(Buffer.from('x')))
     const wrong = await asked(frame(Buffer.from('x'), 1), { 'grpc-encoding': 'snappy' })
     assert.equal(wrong.headers['grpc-status'], String(status.UNIMPLEMENTED))
-    for (const { headers } of [right, wrong])
+    // grpc-js omits the list from a response that is only a status.
+    for (const { headers } of isGrpcJs() ? [right] : [right, wrong])
       assert.equal(
         headers['grpc-accept-encoding'],
         isGrpcJs() ? 'identity,deflate,gzip' : 'identity,gzip,deflate',
