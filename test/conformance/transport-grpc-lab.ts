@@ -105,7 +105,7 @@ const SILENT = { info: () => {}, warn: () => {} }
 /** Nodes with their own gRPC servers, each behind a proxy. */
 export async function grpcLab(
   ids: readonly NodeId[] = ['n1', 'n2', 'n3'],
-  stacks: Readonly<Record<NodeId, TestStack>> = {},
+  stacks: Readonly<Record<NodeId, TestStack | undefined>> = {},
 ): Promise<GrpcLab> {
   const fronts = new Map(ids.map((id) => [id, new TcpProxy()]))
   for (const front of fronts.values()) await front.listen()
