@@ -19,6 +19,8 @@ x-node: &node
 x-environment: &environment
   BALSA_CLUSTER_NAME: compose-5
   BALSA_PEERS: n1=n1:8001,n2=n2:8001,n3=n3:8001,n4=n4:8001,n5=n5:8001
+  # builtin (the default) or grpc-js.
+  BALSA_PEER_TRANSPORT: ${BALSA_PEER_TRANSPORT:-}
   # The endpoints that the `balsa` CLI uses inside a container.
   BALSA_ENDPOINTS: n1:7001,n2:7001,n3:7001,n4:7001,n5:7001
   # The published ports, for the console's links. Keep them the same as in `ports`.

@@ -41,6 +41,7 @@ services:
       BALSA_JOIN: 'n1:7001'
       BALSA_ADVERTISE: 'n4:7001'
       BALSA_PEER_ADVERTISE: 'n4:8001'
+      BALSA_PEER_TRANSPORT: ${BALSA_PEER_TRANSPORT:-}
     ports: ['127.0.0.1:17404:7001']
     volumes: ['n4:/data']
   n5:
@@ -51,6 +52,7 @@ services:
       BALSA_JOIN: 'n1:7001'
       BALSA_ADVERTISE: 'n5:7001'
       BALSA_PEER_ADVERTISE: 'n5:8001'
+      BALSA_PEER_TRANSPORT: ${BALSA_PEER_TRANSPORT:-}
     ports: ['127.0.0.1:17405:7001']
     volumes: ['n5:/data']
   n6:
@@ -61,6 +63,7 @@ services:
       BALSA_JOIN: 'n4:7001'
       BALSA_ADVERTISE: 'n6:7001'
       BALSA_PEER_ADVERTISE: 'n6:8001'
+      BALSA_PEER_TRANSPORT: ${BALSA_PEER_TRANSPORT:-}
     ports: ['127.0.0.1:17406:7001']
     volumes: ['n6:/data']
 

@@ -88,6 +88,7 @@ export const PATHS = {
   'long-clusters': [
     ...['test/cluster/long/', ...CONSENSUS, ...REQUEST_PATH, ...RECOVERY, ...HEALTH, 'src/storage/'],
     ...['src/server/', 'src/cli/', 'src/config/', 'src/rpc/tls/', 'src/telemetry/', 'src/watch/'],
+    'src/rpc/grpc-js/',
   ],
   soak: ['campaigns/soak/', ...STORE, ...REQUEST_PATH, 'src/tools/check/'],
   'soak-replace-nodes': ['campaigns/soak/', ...MEMBERSHIP, 'src/raft/', 'src/replica/state/'],

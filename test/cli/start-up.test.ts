@@ -44,6 +44,14 @@ describe('the bundle of `serve`', () => {
     assert.ok(node.length === 3 && loaded.size > 10)
   })
 
+  it('leaves out the adapters for grpc-js', () => {
+    const adapters = /grpc\.max_receive_message_length/
+    assert.deepEqual(
+      readdirSync(directory).filter((name) => adapters.test(readCompact(name))),
+      [],
+    )
+  })
+
   it('imports nothing after startup, when an upgrade may have replaced the files', () => {
     const imported = readdirSync(directory).flatMap((name) =>
       // The loaders of the commands run before a node starts.

@@ -247,6 +247,11 @@ describe('the Helm chart', { skip }, () => {
     }
   })
 
+  it('can select grpc-js for the traffic between nodes', () => {
+    const manifests = render({ settings: { peerTransport: 'grpc-js' } })
+    assert.equal(configOf(manifests, 'balsa-0').peerTransport, 'grpc-js')
+  })
+
   it('listens on IPv4 and IPv6, unless the settings say otherwise', () => {
     const addresses = (settings: object) => {
       const { listen, peerListen, healthListen } = configOf(render({ settings }), 'balsa-0')

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { describe, it } from 'node:test'
+import { parse } from 'yaml'
 import {
   BrokenInvariantError,
   DamagedDataError,
@@ -56,6 +57,24 @@ describe('the Compose files', () => {
     )
     for (const file of ['docker-compose.yaml', ...others.map((name) => `docker/${name}`)])
       assert.doesNotMatch(readText(file), /^ *image:/m, file)
+  })
+
+  it('pass BALSA_PEER_TRANSPORT to every node that they define', () => {
+    const files = [
+      'docker-compose.yaml',
+      'docker/compose.5.yaml',
+      'docker/compose.members.yaml',
+      'deploy/compose/compose.yaml',
+    ]
+    for (const file of files) {
+      const { services } = parse(readText(file), { merge: true, logLevel: 'error' }) as {
+        services: Record<string, { environment: Record<string, string> }>
+      }
+      for (const { environment } of Object.values(services))
+        if ('BALSA_ID' in environment)
+          assert.equal(environment.BALSA_PEER_TRANSPORT, '${BALSA_PEER_TRANSPORT:-}', file)
+    }
+    assert.equal(resolveConfig({ env: { BALSA_PEER_TRANSPORT: '' } }).config.peerTransport, 'builtin')
   })
 })
 

@@ -11,6 +11,7 @@ import {
   type ChaosResult,
   type ChaosTarget,
 } from '../../src/tools/chaos/index.ts'
+import { transportsIn } from '../cluster/support/peer-transports.ts'
 import { ComposeCluster } from './support/compose.ts'
 
 const DIR = fileURLToPath(new URL('../../docker/scenarios/', import.meta.url))
@@ -91,6 +92,20 @@ for (const { count, files, basePort } of CLUSTERS) {
     }
   })
 }
+
+describe('containers on grpc-js', () => {
+  it('survive a killed and a paused leader', async (t) => {
+    const cluster = await ComposeCluster.up({ ...CLUSTERS[0], env: { BALSA_PEER_TRANSPORT: 'grpc-js' } })
+    t.after(() => cluster.down())
+    await using target = await openComposeTarget({ files: cluster.files })
+    for (const wanted of ['leader-killed.json', 'paused-under-load.json']) {
+      const { name, steps } = scenarios.find(({ file }) => file === wanted)!.scenario
+      await run({ target, name, steps, seed: 1, strict: true })
+    }
+    for (const id of cluster.ids)
+      assert.deepEqual(new Set(transportsIn(await cluster.compose('logs', id))), new Set(['grpc-js']))
+  })
+})
 
 function isLink(action: string): boolean {
   return ['cut', 'isolate', 'split', 'slow'].includes(action)

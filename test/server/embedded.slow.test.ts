@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import { connect } from 'node:http2'
+import { text as readAll } from 'node:stream/consumers'
 import { describe, it } from 'node:test'
 import { pino } from 'pino'
 import { SETTING_KEYS } from '../../src/config/settings.ts'
@@ -51,6 +53,19 @@ describe('an embedded node', () => {
       void node.stopped.then(() => (isStopped = true))
     }
     assert.ok(isStopped)
+  })
+
+  it('runs its peer port on the transport that it asks for', async () => {
+    await using first = await start()
+    await using second = await start({ id: 'n2', join: first.clientAddress, peerTransport: 'grpc-js' })
+    await using client = clientOf(second)
+    await client.put('replicated', 'to both')
+    // Only our own server explains why it rejects a request that is not gRPC.
+    const responses = [first, second].map(async ({ peerAddress }) => {
+      const session = connect(`http://${peerAddress}`)
+      return readAll(session.request()).finally(() => session.destroy())
+    })
+    assert.deepEqual(await Promise.all(responses), ['This port speaks gRPC only.\n', ''])
   })
 
   it('joins in the role that it asks for, and shares the locks', async () => {

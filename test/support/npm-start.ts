@@ -8,16 +8,24 @@ import { until } from './until.ts'
 const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 
 export interface StartedCluster extends AsyncDisposable {
+  readonly dir: string
   /** Each node's client address, by node ID. */
   readonly addresses: ReadonlyMap<string, string>
 }
 
 /** Runs three nodes as `npm start` does, on free ports. Resolves once there is a leader. */
-export async function npmStart(env: Readonly<Record<string, string>> = {}): Promise<StartedCluster> {
+export async function npmStart(
+  env: Readonly<Record<string, string>> = {},
+  flags: readonly string[] = [],
+): Promise<StartedCluster> {
   const dir = temporaryDirectory()
-  const child = spawn(process.execPath, [CLI, 'cluster', 'start', '--dir', dir, '--base-port', '0'], {
-    env: { ...process.env, BALSA_WARM_UP: 'off', ...env },
-  })
+  const child = spawn(
+    process.execPath,
+    [CLI, 'cluster', 'start', '--dir', dir, '--base-port', '0', ...flags],
+    {
+      env: { ...process.env, BALSA_WARM_UP: 'off', ...env },
+    },
+  )
   const ended = once(child, 'exit')
   const stop = async (): Promise<void> => {
     child.kill('SIGINT')
@@ -32,6 +40,7 @@ export async function npmStart(env: Readonly<Record<string, string>> = {}): Prom
     throw error
   }
   return {
+    dir,
     addresses: new Map(clusterFile(dir).map(({ id, clientAddress }) => [id, clientAddress])),
     [Symbol.asyncDispose]: stop,
   }

@@ -5,6 +5,7 @@ import { describe, it } from 'node:test'
 import { connect, type SecureContext, type TLSSocket } from 'node:tls'
 import { dialTls } from '../../../src/client/access/credentials.ts'
 import { TestCluster } from '../../support/cluster.ts'
+import { PEER_TRANSPORTS } from '../support/peer-transports.ts'
 import { ClusterCertificates } from '../support/tls.ts'
 import { Writer } from '../support/writer.ts'
 
@@ -24,31 +25,36 @@ async function serialOf(address: string): Promise<string> {
 }
 
 describe('TLS under load', () => {
-  it('reloads certificates without a single failed operation', async () => {
-    const certificates = await ClusterCertificates.create()
-    const tls = await certificates.client('ann')
-    await using cluster = await TestCluster.start({ tls, flags: certificates.flags })
-    // The first election may take more than one term.
-    const term = await cluster.term()
-    const writer = new Writer(cluster.client(), { prefix: 'r', inFlight: 32 })
-    for (let round = 0; round < 3; round++) {
-      await writer.more(100)
-      const addresses = cluster.nodes.flatMap((node) => [node.clientAddress, node.peerAddress])
-      const before = await serialOf(addresses[0]!)
-      await certificates.renew()
-      for (const address of addresses) {
-        await cluster.until('the new certificate', async () =>
-          (await serialOf(address)) === before ? undefined : true,
-        )
+  for (const transport of PEER_TRANSPORTS) {
+    it(`reloads certificates without a single failed operation on ${transport}`, async () => {
+      const certificates = await ClusterCertificates.create()
+      const tls = await certificates.client('ann')
+      await using cluster = await TestCluster.start({
+        tls,
+        flags: { ...certificates.flags, '--peer-transport': transport },
+      })
+      // The first election may take more than one term.
+      const term = await cluster.term()
+      const writer = new Writer(cluster.client(), { prefix: 'r', inFlight: 32 })
+      for (let round = 0; round < 3; round++) {
+        await writer.more(100)
+        const addresses = cluster.nodes.flatMap((node) => [node.clientAddress, node.peerAddress])
+        const before = await serialOf(addresses[0]!)
+        await certificates.renew()
+        for (const address of addresses) {
+          await cluster.until('the new certificate', async () =>
+            (await serialOf(address)) === before ? undefined : true,
+          )
+        }
+        // New clients and new connections between nodes use the new certificates.
+        await cluster.client().put(`round ${round}`, 'served')
       }
-      // New clients and new connections between nodes use the new certificates.
-      await cluster.client().put(`round ${round}`, 'served')
-    }
-    await writer.more(100)
-    await writer.stop()
-    assert.deepEqual([writer.failed, writer.unknown], [[], []])
-    assert.equal(await cluster.term(), term)
-  })
+      await writer.more(100)
+      await writer.stop()
+      assert.deepEqual([writer.failed, writer.unknown], [[], []])
+      assert.equal(await cluster.term(), term)
+    })
+  }
 
   it('keeps its leader through 2,000 handshakes, half of them concurrent', async () => {
     const certificates = await ClusterCertificates.create()
