@@ -24,6 +24,21 @@ async function serialOf(address: string): Promise<string> {
   return new X509Certificate(raw).serialNumber
 }
 
+describe('--peer-tls-shared', () => {
+  it('admits a certificate that names no node, on grpc-js too', async () => {
+    const certificates = await ClusterCertificates.create()
+    const shared = await certificates.write('shared', ['127.0.0.1'])
+    const flags = {
+      ...certificates.flags,
+      ...shared,
+      '--peer-tls-shared': 'on',
+      '--peer-transport': 'grpc-js',
+    }
+    await using cluster = await TestCluster.start({ nodes: 2, tls: await certificates.client('ann'), flags })
+    await cluster.client().put('replicated', 'to both')
+  })
+})
+
 describe('TLS under load', () => {
   for (const transport of PEER_TRANSPORTS) {
     it(`reloads certificates without a single failed operation on ${transport}`, async () => {
