@@ -21,6 +21,7 @@ Options:
   --slow             run the *${SLOW_SUFFIX} files instead, which otherwise run only when named
   --grep PATTERN     run only tests whose name matches this regular expression
   --timeout SECONDS  time limit per file (default: ${TIMEOUT_S})
+  --grpc-js          run the client library on grpc-js, in the tests' own processes
   --list             print the files instead of running them
 
 These directories run only when named:
@@ -64,6 +65,7 @@ export async function main(root, argv) {
  * @property {string | undefined} grep
  * @property {number} timeoutMs
  * @property {boolean} slow
+ * @property {boolean} grpcJs
  * @property {boolean} list
  */
 
@@ -80,6 +82,7 @@ function parse(argv) {
         grep: { type: 'string' },
         timeout: { type: 'string', default: String(TIMEOUT_S) },
         slow: { type: 'boolean', default: false },
+        'grpc-js': { type: 'boolean', default: false },
         list: { type: 'boolean', default: false },
         help: { type: 'boolean', default: false },
       },
@@ -92,6 +95,7 @@ function parse(argv) {
       grep: values.grep,
       timeoutMs: seconds * 1000,
       slow: values.slow,
+      grpcJs: values['grpc-js'],
       list: values.list,
     }
   } catch (error) {

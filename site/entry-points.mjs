@@ -9,7 +9,8 @@ const manifest = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
 
 /** Every entry point of the package: the name that programs import, and its source file. */
 export const ENTRY_POINTS = Object.entries(manifest.exports).flatMap(([path, { default: built }]) =>
-  built === undefined
+  // That entry point has the types of the main one.
+  built === undefined || path === './grpc-js'
     ? []
     : {
         name: manifest.name + path.slice(1),

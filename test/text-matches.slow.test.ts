@@ -21,6 +21,8 @@ const EXCEPTIONS: Readonly<Record<string, readonly [count: number, what: string]
   'client/calls/arguments.ts': [1, "JavaScript's text for an object"],
   'console/ui/keys/editor.tsx': [1, "the period after a parser's error"],
   'console/ui/keys/formats.ts': [1, "the YAML parser's errors"],
+  'rpc/grpc-js/client.ts': [6, "grpc-js's errors"],
+  'rpc/grpc-js/socket-attempt.ts': [2, "grpc-js's errors"],
   'server/ports.ts': [1, "Linux's /proc/self/limits"],
   'standby/etcd-connection.ts': [6, "etcd's and grpc-js's errors"],
   'storage/disk-failure.ts': [2, "LevelDB's errors"],

@@ -180,6 +180,13 @@ export const PATHS = {
   ],
   'compare-etcd': ['campaigns/compare-etcd/', ...ETCD_API, 'src/kv/', 'src/watch/'],
   'move-etcd': ['campaigns/move-etcd/', ...RECOVERY_COMMANDS, 'src/backup/etcd-snapshot/'],
+  'grpc-js-library': [
+    'src/grpc-js.ts',
+    'src/rpc/grpc-js/',
+    'src/client/network/',
+    'test/support/grpc-js-library.ts',
+    ...DEPENDENCIES,
+  ],
   interop: ['campaigns/interop/', 'src/rpc/', 'protos/', 'src/server/reflection.ts'],
   protos: ['campaigns/protos/', 'campaigns/release/previous.ts', 'protos/', 'api/'],
   languages: [
@@ -217,6 +224,7 @@ export const PATHS = {
     'examples/',
     ...BUILD,
     'src/index.ts',
+    'src/grpc-js.ts',
     'src/client/',
     'src/testing/',
     'src/server/index.ts',

@@ -9,7 +9,7 @@ import { Imports } from './imports.mjs'
 /** The paths whose tests are not in the matching directory of `test`. The first row that fits counts. */
 export const ELSEWHERE = [
   { paths: ['**/*.md', 'docs/', 'examples/'], tests: ['test/docs/'] },
-  { paths: ['src/index.ts'], tests: ['test/client/'] },
+  { paths: ['src/index.ts', 'src/grpc-js.ts'], tests: ['test/client/'] },
   { paths: ['src/resources/'], tests: ['test/scripts/build*', 'test/cli/start-up*'] },
   {
     paths: ['src/workarounds/'],

@@ -48,6 +48,17 @@ const SIMULATOR = { gate: 'if time' }
 /** @type {Traits} */
 const KUBERNETES = { gate: 'change, last', usesOwnNode: true }
 
+/** The library's quick tests, and others in which it has real connections. */
+const LIBRARY_TESTS = [
+  'test/client/',
+  ...['behind-a-proxy', 'changes', 'mistakes', 'stopping', 'token-rotation'].map(
+    (name) => `test/client/${name}`,
+  ),
+  ...['test/cluster/tls.slow', 'test/cluster/watch.slow', 'test/requests/tokens/cluster'],
+  ...['test/api/balsa/access-control.slow', 'test/api/balsa/message-sizes', 'test/api/revocation'],
+  ...['test/server/ipv6', 'test/server/stopping.test'],
+]
+
 /** @type {readonly Check[]} */
 // prettier-ignore
 export const CHECKS = [
@@ -88,6 +99,7 @@ export const CHECKS = [
   check('balancers', 600, 'the same behind a load balancer', campaign('impairments --via tcp,nginx,haproxy --parallel 2'), { gate: 'change', needs: ['go', 'nginx', 'haproxy', 'strace'] }),
   check('compare-etcd', 25, "responses that differ from etcd's", campaign('compare-etcd --seed SEED'), { needs: ['etcd'] }),
   check('move-etcd', 30, 'data changed by a move from or to etcd', campaign('move-etcd --seed SEED'), { needs: ['etcd'] }),
+  check('grpc-js-library', 180, 'bugs in the library on grpc-js', `npm test -- --grpc-js ${LIBRARY_TESTS.join(' ')}`),
   check('interop', 90, 'failures with gRPC in Go, Python and JavaScript', campaign('interop'), { needs: ['go'] }),
   check('protos', 120, '.proto files that break a release, or do not compile', campaign('protos'), { gate: 'change', needs: ['go', 'maven'], usesOwnNode: true }),
   check('languages', 400, 'bugs in the examples for Python, Go and grpc-js', campaign('languages'), { gate: 'change', needs: ['go', 'protoc', 'grpcurl'] }),

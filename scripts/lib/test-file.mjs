@@ -8,6 +8,7 @@ import './no-cloud.mjs'
 import { RUN_TYPESCRIPT } from './typescript.mjs'
 
 const REPORTER = new URL('./test-events.mjs', import.meta.url).href
+const GRPC_JS = new URL('../../test/support/grpc-js-library.ts', import.meta.url).href
 const BATCH = fileURLToPath(new URL('./test-batch.mjs', import.meta.url))
 const MAX_OUTPUT_LENGTH = 64 * 1024
 
@@ -47,10 +48,11 @@ const CLEAN_EXIT = { code: 0, signal: null, timedOut: false, output: '' }
  *
  * @param {string} root
  * @param {readonly string[]} files relative to `root`
- * @param {{ timeoutMs: number, grep?: string, signal: AbortSignal, stopAtFailure?: boolean, offline?: boolean }} options
+ * @param {{ timeoutMs: number, grep?: string, signal: AbortSignal, stopAtFailure?: boolean, offline?: boolean, grpcJs?: boolean }} options
  *   timeoutMs: for each file
  *   stopAtFailure: stop after the first failing test
  *   offline: the tests connect to no other machine
+ *   grpcJs: the client library uses grpc-js
  * @returns {AsyncGenerator<FileResult>}
  */
 export async function* runTestFiles(root, files, options) {
@@ -59,6 +61,7 @@ export async function* runTestFiles(root, files, options) {
   try {
     const args = [...RUN_TYPESCRIPT, `--test-reporter=${REPORTER}`, '--test-reporter-destination=stdout']
     if (options.grep !== undefined) args.push(`--test-name-pattern=${options.grep}`)
+    if (options.grpcJs) args.push('--import', GRPC_JS)
     if (files.length > 1) args.push(BATCH)
     const stop = options.stopAtFailure ? 'at failure' : 'never'
     // Hundreds of nodes start in the tests, and none of them needs to warm up.

@@ -14,6 +14,7 @@ import { startLiveNode, type LiveNode } from '../support/live-cluster.ts'
 import { reservePorts } from '../support/ports.ts'
 import { until } from '../support/until.ts'
 import { balsa } from '../cli/support/balsa.ts'
+import { isOnGrpcJs } from '../support/client-stack.ts'
 import { MockProxy, type ProxyResponse } from './mock-proxy.ts'
 import { FakeCluster, Outcome } from './support.ts'
 
@@ -61,7 +62,8 @@ const FINAL: readonly (readonly [string, ProxyResponse, ErrorCode, number, RegEx
     http(302, { location: 'https://login.test/?a=\u00e9' }),
     'INVALID_ARGUMENT',
     2,
-    /HTTP status 302: redirected to https:\/\/login\.test\/\?a=\?+,/,
+    // grpc-js drops a header that is not ASCII.
+    isOnGrpcJs ? /HTTP status 302: / : /HTTP status 302: redirected to https:\/\/login\.test\/\?a=\?+,/,
   ],
   ['a page', http(200), 'INVALID_ARGUMENT', 2, /a web page \(text\/html\) instead of gRPC/],
   [

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { getEventListeners, once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { after, before, describe, it } from 'node:test'
-import { grpcConnector } from '../../src/client/network/grpc-connector.ts'
+import { realConnector } from '../support/client-stack.ts'
 import { BalsaClient } from '../../src/index.ts'
 import { allFeatures, startLiveNode } from '../support/live-cluster.ts'
 import { until } from '../support/until.ts'
@@ -35,7 +35,7 @@ describe('a call to a node that never responds', () => {
 
   it('has an unknown outcome if it is an administrative change aborted after it started', async () => {
     const controller = new AbortController()
-    const transfer = grpcConnector().transferLeadership(endpoint, '', 3_600_000, controller.signal)
+    const transfer = realConnector().transferLeadership(endpoint, '', 3_600_000, controller.signal)
     controller.abort()
     await assert.rejects(transfer, { code: 'OUTCOME_UNKNOWN' })
   })

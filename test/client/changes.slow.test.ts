@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { systemRuntime } from '../../src/client/network/system-runtime.ts'
+import { realRuntime } from '../support/client-stack.ts'
 import { BalsaClient, type Change, type ChangesOptions, CompactedError } from '../../src/index.ts'
 import { STAMP_VALID_MS } from '../../src/wire/keys/times.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
@@ -78,7 +78,7 @@ describe('client.changes', () => {
   })
 
   it('times out if the cluster falls silent after the first read', async () => {
-    const runtime = systemRuntime()
+    const runtime = realRuntime()
     const { connector } = runtime
     const timers = new ManualClock()
     const [watch, startTimer] = [connector.watch.bind(connector), runtime.clock.after.bind(runtime.clock)]

@@ -6,6 +6,8 @@ import { FlowWindow } from '../../src/rpc/flow-window.ts'
 import { depsOf } from '../../src/client/client.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { Http2Stream } from '../../src/rpc/http2/stream.ts'
+import { GrpcJsCall } from '../../src/rpc/grpc-js/call.ts'
+import { isOnGrpcJs } from '../support/client-stack.ts'
 import { until } from '../support/until.ts'
 
 describe('long transfers to a client', () => {
@@ -28,6 +30,8 @@ describe('long transfers to a client', () => {
   })
 
   it('have windows that can grow, for calls and for watches', async (t) => {
+    // The window of grpc-js is fixed. stacks.test.ts checks that it is wide.
+    if (isOnGrpcJs) return
     await using node = await startLiveNode()
     await using client = new BalsaClient({ endpoints: [node.clientAddress] })
     const { revision } = await client.put('k', Buffer.alloc(200_000))
@@ -44,8 +48,10 @@ describe('long transfers to a client', () => {
     await using client = new BalsaClient({ endpoints: [node.clientAddress] })
     const written: number[] = []
     while (written.length < 8) written.push((await client.put('k', Buffer.alloc(500_000))).revision)
-    const pauses = t.mock.method(Http2Stream.prototype, 'pause').mock
-    const resets = t.mock.method(Http2Stream.prototype, 'reset').mock
+    const pauses = t.mock.method((isOnGrpcJs ? GrpcJsCall : Http2Stream).prototype, 'pause').mock
+    const resets = isOnGrpcJs
+      ? t.mock.method(GrpcJsCall.prototype, 'close').mock
+      : t.mock.method(Http2Stream.prototype, 'reset').mock
     const watches = Array.from({ length: 10 }, () => client.watch({ key: 'k' }, { fromRevision: written[0] }))
     for (const watch of watches) watch.maxBufferedBytes = 1_000_000
     await until('closed streams', () => resets.callCount() >= watches.length)

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { STORE_COMMANDS } from '../../src/cli/commands/keys/store.ts'
 import type { Connector } from '../../src/client/network/runtime.ts'
-import { systemRuntime } from '../../src/client/network/system-runtime.ts'
+import { realRuntime } from '../support/client-stack.ts'
 import { BalsaClient, BalsaError } from '../../src/index.ts'
 import { decodeClientFrame, decodeServerFrame } from '../../src/wire/exchange/frames.ts'
 import { balsaIn, realWorld } from '../cli/support/balsa.ts'
@@ -29,7 +29,7 @@ after(() => node.stop())
 
 /** A client, and the length of its longest chain of requests in which each was sent after the previous one's response. */
 function countingClient(): { client: BalsaClient; trips: () => number } {
-  const runtime = systemRuntime()
+  const runtime = realRuntime()
   const { connector: real, clock } = runtime
   let trips = 0
   const unary = <Result>(response: Promise<Result>): Promise<Result> => {

@@ -4,7 +4,7 @@ import { queryTimes, TimesCall, type TimesSource } from '../../src/client/keys/t
 import { systemClock } from '../../src/common/clock.ts'
 import { BalsaClient, InvalidArgumentError, type ReadOptions, TimeoutError } from '../../src/index.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
-import { systemRuntime } from '../../src/client/network/system-runtime.ts'
+import { realRuntime } from '../support/client-stack.ts'
 
 const START = Date.now()
 const minute = (count: number): Date => new Date(START + count * 60_000)
@@ -96,7 +96,7 @@ describe('the times of revisions', () => {
   })
 
   it('are accepted by a client whose clock is behind', async () => {
-    const runtime = systemRuntime()
+    const runtime = realRuntime()
     const clock = { ...runtime.clock, timeOfDay: () => START }
     await using behind = new BalsaClient({ endpoints: [node.clientAddress] }, { ...runtime, clock })
     assert.deepEqual(await behind.revisionAt(minute(2.5)), {

@@ -233,6 +233,31 @@ describe('the packages', { skip: SKIP }, () => {
     })
   }
 
+  for (const name of ['balsa', 'balsa-client']) {
+    it(`work on grpc-js, with the classes of the main entry point: ${name}`, async () => {
+      const program = `const { BalsaClient, InvalidArgumentError, Entry } = require('${name}/grpc-js')
+        require('node:assert').equal(Entry, require('${name}').Entry)
+        ${PROGRAM}`
+      // The flag selects the CommonJS bundles.
+      for (const flags of [[], ['--no-experimental-require-module']]) {
+        writeFileSync(join(both, 'grpc-js.cjs'), program)
+        const { stdout } = await execute(process.execPath, [...flags, 'grpc-js.cjs', ...endpoints], {
+          cwd: both,
+        })
+        assert.equal(stdout, 'hello, INVALID_ARGUMENT\n')
+      }
+    })
+  }
+
+  it('say what to install if grpc-js is missing or too old', async () => {
+    const cwd = folder('old')
+    cpSync(light, cwd, { recursive: true })
+    const load = () => execute(process.execPath, ['-e', "import('balsa-client/grpc-js')"], { cwd })
+    await assert.rejects(load(), /it is not installed\. Run: npm install @grpc\/grpc-js/)
+    writeFileSync(join(folder('old/node_modules/@grpc/grpc-js'), 'package.json'), '{ "version": "1.13.4" }')
+    await assert.rejects(load(), /1\.13\.4 is installed\. Run: npm install/)
+  })
+
   it('recognize each other’s errors', async () => {
     const paths = ['balsa', 'balsa-client'].flatMap((name) => [name, `./node_modules/${name}/dist/index.cjs`])
     const program = `const copies = ${JSON.stringify(paths)}.map((path) => require(path))

@@ -48,11 +48,15 @@ export let node: RunningNode`
   return `${format === 'mts' ? others : ''}
 import { BalsaClient, type Entry } from 'balsa'
 import { BalsaClient as LightClient, TimeoutError } from 'balsa-client'
+import { BalsaClient as GrpcJsClient } from 'balsa/grpc-js'
+import { BalsaClient as LightGrpcJsClient } from 'balsa-client/grpc-js'
 import { startTestCluster } from 'balsa/testing'
 
 export async function main(): Promise<void> {
   const client: BalsaClient = new LightClient({ endpoints: ['127.0.0.1:7001'] })
   const light: LightClient = client
+  new GrpcJsClient({ endpoints: [] }) satisfies LightClient
+  new LightGrpcJsClient({ endpoints: [] }) satisfies BalsaClient
   await using cluster = await startTestCluster({ nodes: 3 })
   cluster.client() satisfies LightClient
 

@@ -39,6 +39,8 @@ function assertNone(problems: readonly string[]): void {
 function runnersOf(file: string): string[] {
   const runners = CHECKS.filter(({ name, command }) => {
     if (name === 'docker') return file.startsWith('test/docker/')
+    // It repeats the tests of other checks, and is selected by the adapter's paths.
+    if (name === 'grpc-js-library') return false
     const args = command.split('npm test')[1]?.split(' ')
     return (
       args &&

@@ -10,6 +10,7 @@ import { status } from '../status.ts'
 import { asBytes, GrpcJsCall } from './call.ts'
 import { GrpcJsConnection, sharedOptions } from './connection.ts'
 import { type Grpc, headersIn, toHeaders, toMetadata } from './metadata.ts'
+import { pacedFrames } from './paced-frames.ts'
 import { ChannelAttempt, registerResolver } from './socket-attempt.ts'
 
 const CHANNEL_OPTIONS: ChannelOptions = Object.freeze({
@@ -51,7 +52,8 @@ class ClientConnection extends GrpcJsConnection<ClientCall> implements OutgoingC
   }
 
   readonly openSocket: OpenSocket = (address, port) => {
-    const { authority, windowBytes } = this.#options
+    // The window of grpc-js does not grow.
+    const { authority, maxWindowBytes, windowBytes = maxWindowBytes } = this.#options
     const attempt = new ChannelAttempt(this.#grpc, address, port, {
       ...CHANNEL_OPTIONS,
       ...sharedOptions(this.#options),
@@ -71,7 +73,7 @@ class ClientConnection extends GrpcJsConnection<ClientCall> implements OutgoingC
       this.listener.ready?.()
     })
     winner.once('ended', () => (this.isOpen = false))
-    winner.proceed!(this.bridge(socket), this.#options.isSecure)
+    winner.proceed!(this.bridge(socket, 0, pacedFrames(socket)), this.#options.isSecure)
   }
 
   request(block: Uint8Array, _last: false, listener: StreamListener): ClientCall {
@@ -114,7 +116,12 @@ class ClientCall extends GrpcJsCall {
     this.on('metadata', (metadata: Metadata) => {
       if (String(metadata.get('content-type')).startsWith('application/grpc'))
         this.listener?.headers(toHeaders({}, metadata))
-      else this.#page = metadata
+      else {
+        this.#page = metadata
+        // Otherwise, the stream would stay open after the page.
+        this.discardQueued()
+        this.end()
+      }
     })
     // The status is emitted before the last messages have been read.
     this.on('status', (result: StatusObject) => this.on('end', () => this.#finish(result)))

@@ -1,5 +1,5 @@
 import type { ChannelOptions } from '@grpc/grpc-js'
-import { Duplex } from 'node:stream'
+import { Duplex, type Readable } from 'node:stream'
 import { describeSocketError } from '../../common/system-errors.ts'
 import type { ConnectionListener } from '../http2/connection.ts'
 import { ErrorCode } from '../http2/frames.ts'
@@ -76,20 +76,20 @@ export abstract class GrpcJsConnection<Call extends GrpcJsCall> implements CallO
   }
 
   /** Returns the stream for grpc-js. Given the socket itself, Node's HTTP/2 would hide the traffic from us. */
-  protected bridge(socket: Duplex, prefaceBytes = 0): Duplex {
+  protected bridge(socket: Duplex, prefaceBytes = 0, input: Readable = socket): Duplex {
     const acks = new AckFilter(prefaceBytes)
     const bridge = new Duplex({
-      read: () => void socket.resume(),
+      read: () => void input.resume(),
       writev: (chunks, done) => {
         this.#hasWritten = true
         socket.write(Buffer.concat(chunks.map(({ chunk }) => chunk as Buffer)), () => done())
       },
       final: (done) => void socket.end(() => done()),
     })
-    socket.on('data', (chunk: Buffer) => {
+    input.on('data', (chunk: Buffer) => {
       const bytes = acks.filter(chunk)
       this.#received(acks.sawData)
-      if (bytes.length > 0 && !bridge.push(bytes)) socket.pause()
+      if (bytes.length > 0 && !bridge.push(bytes)) input.pause()
     })
     socket.on('error', (error: Error) => {
       this.closeReason ??= describeSocketError(error)
@@ -101,7 +101,7 @@ export abstract class GrpcJsConnection<Call extends GrpcJsCall> implements CallO
       this.isOpen = false
       setImmediate(() => setImmediate(() => this.destroy()))
     }
-    for (const side of [socket, bridge]) side.on('close', onClose)
+    for (const side of [input, bridge]) side.on('close', onClose)
     this.#socket = socket
     return (this.#bridge = bridge)
   }
