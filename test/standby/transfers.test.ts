@@ -15,6 +15,7 @@ import { EMPTY_RECORD } from '../../src/wire/recovery/revision-record.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { until } from '../support/until.ts'
+import { Watch } from '../../src/client/watches/watch.ts'
 
 const value = Buffer.alloc(BATCH_BYTES)
 
@@ -35,11 +36,12 @@ describe("a standby's reading", () => {
     await using client = new BalsaClient({ endpoints: [node.clientAddress] })
     const written: number[] = []
     while (written.length < 12) written.push((await client.put('k', value)).revision)
-    const { mock } = t.mock.method(client, 'watch')
+    // The buffer may be full only briefly, because one batch is read ahead.
+    const { mock } = t.mock.getter(Watch.prototype, 'isBehind')
     const source = new BalsaSource(client, NO_BYTES, systemClock(), undefined, 2 * BATCH_BYTES)
     const seen: number[] = []
     for await (const batch of source.changesAfter(1)) {
-      if (seen.length === 0) await until('a full buffer', () => mock.calls[0]!.result!.isBehind)
+      if (seen.length === 0) await until('a full buffer', () => mock.calls.some(({ result }) => result))
       if (seen.push(...batch.map(({ revision }) => revision)) >= written.length) break
     }
     assert.deepEqual(seen, written)
