@@ -134,7 +134,7 @@ function runProcess(root, args, options) {
     // Start a new process group, so that everything the test spawns can be killed with it.
     const child = spawn(process.execPath, args, {
       cwd: root,
-      detached: true,
+      detached: process.platform !== 'win32',
       env: { ...process.env, ...options.env },
       stdio: ['ignore', 'pipe', 'pipe'],
     })
@@ -143,7 +143,7 @@ function runProcess(root, args, options) {
     const append = (/** @type {string} */ text) => (output = (output + text).slice(-MAX_OUTPUT_LENGTH))
     child.stdout.setEncoding('utf8').on('data', append)
     child.stderr.setEncoding('utf8').on('data', append)
-    const kill = () => killGroup(child.pid)
+    const kill = () => killGroup(child)
     /** @type {NodeJS.Timeout | undefined} */
     let timer
     const checkDeadline = () => {
@@ -165,11 +165,13 @@ function runProcess(root, args, options) {
   })
 }
 
-/** @param {number | undefined} leader */
+/** @param {import('node:child_process').ChildProcess} leader */
 function killGroup(leader) {
-  if (leader === undefined) return
+  if (leader.pid === undefined) return
+  // Windows has no process groups, but there the children of a Node process die with it.
+  if (process.platform === 'win32') return void leader.kill()
   try {
-    process.kill(-leader, 'SIGKILL')
+    process.kill(-leader.pid, 'SIGKILL')
   } catch {
     // The group has already exited.
   }
