@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import semver from 'semver'
+import { TESTED_NODES } from '../scripts/lib/node-versions.mjs'
 
 const ROOT = dirname(import.meta.dirname)
 
@@ -21,7 +22,7 @@ describe('the repository', () => {
     const { packages } = JSON.parse(readFileSync(join(ROOT, 'package-lock.json'), 'utf8')) as {
       packages: Record<string, { dev?: boolean; engines?: { node?: string } }>
     }
-    const versions = [semver.minVersion(packages['']!.engines!.node!)!.version, '22.12.0', '24.0.0']
+    const versions = TESTED_NODES.map((version) => (version === '22' ? '22.12.0' : semver.coerce(version)!))
     const refusing = Object.entries(packages).filter(
       ([, { dev, engines }]) =>
         !dev && !versions.every((version) => semver.satisfies(version, engines?.node ?? '*')),

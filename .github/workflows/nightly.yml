@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        node: ['24', '20.19.0']
+        node: ['24', '20.19.0', '22', '26']
     steps:
       - uses: actions/checkout@v5
         with:
@@ -36,3 +36,17 @@ jobs:
           name: report-${{ matrix.node }}
           path: .cache/checks
           include-hidden-files: true
+
+  other-systems:
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [macos-latest, windows-latest]
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: lts/*
+      - run: npm test

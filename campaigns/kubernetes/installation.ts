@@ -180,7 +180,7 @@ export class Installation {
       ...(tls && { tls: { ca: '/tls/ca.crt' } }),
       ...(audience && { login: { tokenFile: '/login/token' } }),
     }
-    const program = String(await erased(join(import.meta.dirname, 'client.ts')))
+    const program = String(erased(join(import.meta.dirname, 'client.ts')))
     const container = {
       name: 'client',
       image: `balsa:${tag}`,

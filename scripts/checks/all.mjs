@@ -4,7 +4,8 @@ import { randomInt } from 'node:crypto'
 import { appendFileSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { Command, InvalidArgumentError, Option } from 'commander'
-import { nodeVersions, provide, provideNode, ROOT } from './needs.mjs'
+import { TESTED_NODES as NODES } from '../lib/node-versions.mjs'
+import { provide, provideNode, ROOT } from './needs.mjs'
 import { hasPassed, readReport, statusOf, writeReport } from './report.mjs'
 import { countsOf, runStep, skippedOutcome } from './step.mjs'
 import { CHECKS, findCheck, parseChecks, secondsOf, timeoutOf } from './table.mjs'
@@ -12,11 +13,10 @@ import { CHECKS, findCheck, parseChecks, secondsOf, timeoutOf } from './table.mj
 /** @typedef {import('./report.mjs').Entry} Entry */
 
 const PROGRESS_MS = 60_000
-const NODES = Object.values(nodeVersions())
 
 const program = new Command('npm run campaign -- all')
   .description(
-    `Run every check with a fresh seed, on Node.js ${NODES.join(' and ')}, and write a report. Takes hours.`,
+    `Run every check with a fresh seed, on Node.js ${NODES.join(', ')}, and write a report. Takes hours.`,
   )
   .option('--resume', 'continue the last run with the checks that have not passed')
   .option('--only <names>', 'run only these checks, in this order', parseNames)

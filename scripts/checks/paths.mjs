@@ -211,6 +211,7 @@ export const PATHS = {
     'docs/deploy.md',
   ],
   'etcd-suites': ['campaigns/compat/', ...ETCD_API],
+  'node-versions': ['campaigns/node-versions/', 'src/workarounds/'],
   browser: [
     'test/browser/',
     'src/console/',

@@ -1,6 +1,7 @@
 // Runs the checks of the gate or of `npm run check`, one at a time, within a time limit.
 import { git } from './change.mjs'
-import { nodeVersions, provide, provideNode, ROOT } from './needs.mjs'
+import { SHIPPED_MAJOR } from '../lib/node-versions.mjs'
+import { provide, provideNode, ROOT } from './needs.mjs'
 import { countsOf, hasTimedOut, runStep, skippedOutcome } from './step.mjs'
 import { NAME_WIDTH, secondsOf, timeoutOf } from './table.mjs'
 
@@ -41,14 +42,13 @@ export const MACHINE = {
  * @returns {Promise<number>} the exit code
  */
 export async function runChecks({ checks, text, usesCallersNode }, deadline, machine = MACHINE) {
-  const { image } = nodeVersions()
-  const imageEnv = usesCallersNode ? process.env : machine.provideNode(image)
+  const imageEnv = usesCallersNode ? process.env : machine.provideNode(SHIPPED_MAJOR)
   /** @type {Map<string, Outcome>} */
   const outcomes = new Map()
   if (imageEnv === undefined)
     outcomes.set(
       'node',
-      skippedOutcome(`Node.js ${image} cannot be installed, so ${process.version} ran all checks`),
+      skippedOutcome(`Node.js ${SHIPPED_MAJOR} cannot be installed, so ${process.version} ran all checks`),
     )
   for (const check of checks) {
     // `npm test` runs as a user would run it.

@@ -14,7 +14,7 @@ export function resolve(specifier, context, nextResolve) {
 }
 
 /** @type {import('node:module').LoadHook} */
-export async function load(url, context, nextLoad) {
+export function load(url, context, nextLoad) {
   if (!url.startsWith('file:') || !url.endsWith('.ts')) return nextLoad(url, context)
-  return { format: 'module', source: await erased(fileURLToPath(url)), shortCircuit: true }
+  return { format: 'module', source: erased(fileURLToPath(url)), shortCircuit: true }
 }

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
 import { basename, join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 
@@ -14,10 +15,10 @@ const CACHE_VERSION = `2 ${JSON.parse(readFileSync(ESBUILD, 'utf8')).version}`
  * Returns a TypeScript file with its types stripped, and caches the result.
  *
  * @param {string} fileName
- * @returns {Promise<string | Buffer>}
+ * @returns {string | Buffer}
  * @throws SyntaxError if the file is not valid TypeScript
  */
-export async function erased(fileName) {
+export function erased(fileName) {
   const text = readFileSync(fileName, 'utf8')
   // The directory is not hashed, so a copy of the repository gets the same hashes.
   const hash = createHash('sha256')
@@ -25,7 +26,7 @@ export async function erased(fileName) {
     .digest('hex')
   const cached = new URL(`${hash}.js`, CACHE)
   if (existsSync(cached)) return readFileSync(cached)
-  const source = await erase(fileName, text)
+  const source = erase(fileName, text)
   if (process.env['BALSA_KEEP_ERASED'] !== 'no') writeCache(cached, source)
   return source
 }
@@ -44,7 +45,11 @@ export async function eraseAll(dir, signal) {
     // Signals are delivered only between turns of the event loop.
     await setImmediate()
     if (signal.aborted) return
-    await erased(join(dir, name)).catch(() => {})
+    try {
+      erased(join(dir, name))
+    } catch (error) {
+      if (!(error instanceof SyntaxError)) throw error
+    }
   }
 }
 
@@ -65,10 +70,11 @@ function writeCache(target, source) {
  * @param {string} fileName
  * @param {string} text
  */
-async function erase(fileName, text) {
-  const esbuild = await import('esbuild')
+function erase(fileName, text) {
+  /** @type {typeof import('esbuild')} */
+  const esbuild = createRequire(import.meta.url)('esbuild')
   try {
-    const { code } = await esbuild.transform(text, {
+    const { code } = esbuild.transformSync(text, {
       loader: 'ts',
       target: 'es2023',
       sourcemap: 'inline',

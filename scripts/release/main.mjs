@@ -25,11 +25,11 @@ import { START } from './cache.mjs'
 import { changesIn } from './changes.mjs'
 import { componentsOf, noticesOf, programFiles, readJson, sbomOf } from './contents.mjs'
 import { writeDebianPackage } from './debian.mjs'
+import { SHIPPED_NODE } from '../lib/node-versions.mjs'
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 
 /** Exact, so that a commit always gives the same files. */
-const NODE_VERSION = '24.24.0'
 const POSTJECT = 'postject@1.0.0-alpha.6'
 
 /** Node's names of the architectures, and Debian's. */
@@ -171,7 +171,7 @@ function writeExecutable(program, arch, work, target) {
  */
 function withoutReplVariable(node) {
   const offset = node.indexOf('\0NODE_REPL_EXTERNAL_MODULE\0')
-  if (offset < 0) throw new Error(`Node.js ${NODE_VERSION} does not read NODE_REPL_EXTERNAL_MODULE`)
+  if (offset < 0) throw new Error(`Node.js ${SHIPPED_NODE} does not read NODE_REPL_EXTERNAL_MODULE`)
   node.write('\0VOID', offset)
   return node
 }
@@ -203,7 +203,7 @@ function writeImage(work, out) {
 
 /** @param {string} arch */
 function nodePackage(arch) {
-  return tool(`node-linux-${arch}@${NODE_VERSION}`)
+  return tool(`node-linux-${arch}@${SHIPPED_NODE}`)
 }
 
 /**

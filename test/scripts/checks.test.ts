@@ -4,7 +4,8 @@ import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { STEPS } from '../../campaigns/kubernetes/steps.ts'
-import { nodeVersions, ROOT } from '../../scripts/checks/needs.mjs'
+import { SHIPPED_MAJOR, TESTED_NODES } from '../../scripts/lib/node-versions.mjs'
+import { ROOT } from '../../scripts/checks/needs.mjs'
 import { type Entry, hasPassed, toMarkdown, writeReport } from '../../scripts/checks/report.mjs'
 import { outcomeOf, runStep, skippedOutcome } from '../../scripts/checks/step.mjs'
 import {
@@ -61,9 +62,15 @@ describe('the table of checks', () => {
     else assert.equal(exclusions, nightlyExclusions())
   })
 
-  it('runs on the versions of Node.js that the nightly workflow names', () => {
-    const { image, oldest } = nodeVersions()
-    assert.ok(read('.github/workflows/nightly.yml').includes(`node: ['${image}', '${oldest}']`))
+  it('runs on the versions of Node.js that the workflows, the image, the package and the manual name', () => {
+    const [gate, nightly] = ['gate', 'nightly'].map((name) => read(`.github/workflows/${name}.yml`))
+    assert.ok(nightly!.includes(`node: ['${TESTED_NODES.join("', '")}']`))
+    for (const [, version] of `${gate}${nightly}`.matchAll(/node-version: (\d+)/g))
+      assert.equal(version, SHIPPED_MAJOR)
+    assert.ok(read('Dockerfile').includes(`ARG NODE_IMAGE=node:${SHIPPED_MAJOR}-`))
+    assert.ok(TESTED_NODES.includes(`${/"node": ">=(.*)"/.exec(read('package.json'))![1]}.0`))
+    for (const version of TESTED_NODES)
+      assert.ok(read('docs/releases.md').includes(`| Linux x64, Node.js ${version} `), version)
   })
 })
 
@@ -79,7 +86,7 @@ describe('an alias', () => {
     const dir = temporaryDirectory()
     const result = { ...outcomeOf([], false), seconds: 1, commit: '', nodeVersion: '', isSkipAllowed: false }
     const command = 'npm run --silent campaign -- work --seed 7'
-    const entries = [{ name: 'work', node: nodeVersions().image, command, result }]
+    const entries = [{ name: 'work', node: SHIPPED_MAJOR, command, result }]
     writeReport(dir, { startedAt: 'today', seed: 7, entries })
     const names = ['--only', 'lists', '--skip', 'lists', '--allow-skips', 'accounts']
     const args = [join(ROOT, 'scripts/checks/all.mjs'), '--resume', '--dir', dir, ...names]

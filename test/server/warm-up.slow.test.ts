@@ -29,7 +29,7 @@ class Host implements WarmUpDeps {
   }
 }
 
-const hasFlags = process.versions.v8.startsWith('13.')
+const hasFlags = [24, 26].includes(parseInt(process.versions.node))
 
 describe('the warm-up', () => {
   it('waits for a quiet interval, runs once, and cleans up, even after killed processes', async () => {
@@ -48,11 +48,15 @@ describe('the warm-up', () => {
     assert.deepEqual([host.messages, host.starts], [['warmed up'], 2])
     assert.deepEqual((await readdir(tempDir)).sort(), ['balsa-warm-up-running', 'other'])
 
-    assert.equal(host.flags.includes('--no-memory-reducer-favors-memory'), hasFlags)
-    assert.equal(host.flags.includes('--memory-reducer-favors-memory'), false)
+    assert.equal(host.flags.includes('--invocation-count-for-maglev=30'), hasFlags)
+    assert.equal(host.flags.includes('--invocation-count-for-maglev=400'), false)
     host.requests += 100_000
     await host.clock.advance(CHECK_MS)
-    assert.equal(host.flags.includes('--memory-reducer-favors-memory'), hasFlags, 'load ends the quiet flags')
+    assert.equal(
+      host.flags.includes('--invocation-count-for-maglev=400'),
+      hasFlags,
+      'load ends the quiet flags',
+    )
     await stop()
   })
 

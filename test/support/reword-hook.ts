@@ -1,4 +1,4 @@
-import { createRequire, type LoadHook } from 'node:module'
+import { createRequire, type LoadFnOutput, type LoadHook } from 'node:module'
 import type * as TypeScript from 'typescript'
 
 const ts = createRequire(import.meta.url)('typescript') as typeof TypeScript
@@ -9,9 +9,13 @@ const SOURCE = new URL('../../src/', import.meta.url).href
 const REWORDED = /^(api\/balsa|backup\/archive|client|kv\/access|replica\/refusals|requests|rpc)/
 
 /** A module hook that rewords messages, by joining their words with underscores. */
-export const load: LoadHook = async (url, context, nextLoad) => {
-  const loaded = await nextLoad(url, context)
+export const load: LoadHook = (url, context, nextLoad) => {
+  const loaded = nextLoad(url, context)
   if (!url.startsWith(SOURCE) || !REWORDED.test(url.slice(SOURCE.length))) return loaded
+  return loaded instanceof Promise ? loaded.then((it) => reword(url, it)) : reword(url, loaded)
+}
+
+function reword(url: string, loaded: LoadFnOutput): LoadFnOutput {
   let source = Buffer.from(loaded.source as Uint8Array).toString()
   const file = ts.createSourceFile(url, source, ts.ScriptTarget.Latest)
   const visit = (node: TypeScript.Node): void => {

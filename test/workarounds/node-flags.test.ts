@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { ALLOCATOR_SETTINGS, nodeFlags } from '../../src/workarounds/node-flags.ts'
-import { v8Flags } from '../../src/workarounds/v8-flags.ts'
+import { flagsFor, HEAP_FLAGS, QUIET_FLAGS } from '../../src/workarounds/v8-flags.ts'
 
 describe('the Node.js flags for a node', () => {
   it('keep the young generation small', () => {
@@ -22,10 +22,11 @@ describe('the Node.js flags for a node', () => {
     assert.deepEqual(nodeFlags([], '--no-warnings'), ['--max-semi-space-size=8'])
   })
 
-  it('that a node sets itself are known to this V8', () => {
-    const { status, stderr } = spawnSync(process.execPath, [...v8Flags(process.versions.v8), '-e', ''])
-    assert.deepEqual([status, stderr.toString()], [0, ''])
-    assert.equal(v8Flags('13.6.233').length, v8Flags('11.3.244').length + 1)
+  it('that a node sets itself depend on the version', () => {
+    const counts = (flags: typeof HEAP_FLAGS) =>
+      ['20.19.0', '24.1.0', '26.0.0', '99.0.0'].map((version) => flagsFor(flags, version).length)
+    assert.deepEqual(counts(HEAP_FLAGS), [3, 4, 3, 3])
+    assert.deepEqual(counts(QUIET_FLAGS), [0, 2, 1, 0])
   })
 
   it('are accepted by Node, including in NODE_OPTIONS as the image and the systemd unit use them', () => {
