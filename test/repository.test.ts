@@ -1,21 +1,16 @@
 import assert from 'node:assert/strict'
-import { execFileSync, spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import semver from 'semver'
 import { TESTED_NODES } from '../scripts/lib/node-versions.mjs'
+import { grepProject, projectFiles } from './support/project-files.ts'
 
 const ROOT = dirname(import.meta.dirname)
 
 describe('the repository', () => {
   it('contains no machine-specific paths', () => {
-    const pattern = '(^|[^[:alnum:]_./*:-])/(work|tmp|root|home|Users)/[[:alnum:]_.]'
-    const { status, stdout, stderr } = spawnSync('git', ['grep', '--untracked', '-InE', pattern], {
-      cwd: ROOT,
-      encoding: 'utf8',
-    })
-    assert.equal(status, 1, stdout + stderr)
+    assert.deepEqual(grepProject(/(^|[^\w./*:-])\/(work|tmp|root|home|Users)\/[\w.]/), [])
   })
 
   it('has only production dependencies that accept the oldest supported Node.js, and the next major versions', () => {
@@ -34,8 +29,7 @@ describe('the repository', () => {
   })
 
   it('has no registry URLs in its lock files', () => {
-    const locks = execFileSync('git', ['ls-files', '*package-lock.json'], { cwd: ROOT, encoding: 'utf8' })
-    for (const lock of locks.trim().split('\n'))
+    for (const lock of projectFiles(/package-lock\.json$/))
       assert.deepEqual(readFileSync(join(ROOT, lock), 'utf8').match(/"resolved": ".*:\/\/.*/g), null, lock)
   })
 })

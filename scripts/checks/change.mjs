@@ -1,6 +1,6 @@
 // Finds the files of the current change.
 import { spawnSync } from 'node:child_process'
-import { existsSync, readdirSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join, relative, resolve, sep } from 'node:path'
 
 /**
@@ -11,11 +11,10 @@ import { join, relative, resolve, sep } from 'node:path'
  * @property {string} [base] the commit that the files were compared with
  */
 
+const NEVER_LISTED = /(^|\/)(\.git|node_modules)$/
+
 /** The first of these that exists is the default base. */
 const DEFAULT_BASES = ['@{upstream}', 'origin/HEAD', 'main']
-
-/** Stands in for .gitignore in a tree without git. */
-const GENERATED = /^(node_modules|dist|\.git|\.cache|\.balsa|\.build-.*)$/
 
 /**
  * Throws if `paths` or `base` name something that does not exist. A wrong `ciBase` only leaves the base unknown, because
@@ -60,7 +59,7 @@ export function findChange(root, { paths = [], base, ciBase }) {
  */
 export function filesOf(root) {
   const listed = git(root, ['ls-files', '-z', '--cached', '--others', '--exclude-standard'])
-  return listed === undefined ? walk(root, '') : namesIn(listed)
+  return listed === undefined ? walk(root, '', [NEVER_LISTED]).sort() : namesIn(listed)
 }
 
 /**
@@ -119,11 +118,31 @@ function namesIn(output) {
   return [...new Set(output.split('\0').filter(Boolean))].sort()
 }
 
-/** @type {(root: string, prefix: string) => string[]} */
-function walk(root, prefix) {
-  return readdirSync(join(root, prefix), { withFileTypes: true })
-    .filter(({ name }) => !GENERATED.test(name))
-    .flatMap((entry) => (entry.isDirectory() ? walk(root, `${prefix}${entry.name}/`) : prefix + entry.name))
+/** @type {(root: string, prefix: string, inherited: RegExp[]) => string[]} */
+function walk(root, prefix, inherited) {
+  const ignored = [...inherited, ...ignoredIn(root, prefix)]
+  return readdirSync(join(root, prefix), { withFileTypes: true }).flatMap((entry) => {
+    const path = prefix + entry.name
+    if (ignored.some((pattern) => pattern.test(path))) return []
+    return entry.isDirectory() ? walk(root, `${path}/`, ignored) : path
+  })
+}
+
+/**
+ * The patterns of a directory's .gitignore, which may use only `*` and `/`. This runs before any package is installed.
+ *
+ * @type {(root: string, prefix: string) => RegExp[]}
+ */
+function ignoredIn(root, prefix) {
+  const file = join(root, prefix, '.gitignore')
+  const lines = existsSync(file) ? (readFileSync(file, 'utf8').match(/^[^#\s].*/gm) ?? []) : []
+  return lines.map((line) => {
+    const name = line.replace(/\/$/, '')
+    const isAnchored = name.includes('/')
+    const glob = isAnchored ? prefix + name.replace(/^\//, '') : name
+    const source = glob.replaceAll(/[^\w*]/g, '\\$&').replaceAll('*', '[^/]*')
+    return new RegExp(`${isAnchored ? '^' : '(^|/)'}${source}$`)
+  })
 }
 
 /** @type {(items: readonly unknown[], noun: string) => string} */

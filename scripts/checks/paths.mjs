@@ -234,6 +234,7 @@ export const PATHS = {
     'README.md',
     'docs/client.md',
   ],
+  'bare-machine': ['campaigns/bare-machine/', '.gitattributes', 'scripts/test.mjs'],
   'example-effects': [
     'test/example-effects/',
     'README.md',

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { parseMachineCpu, parseUsage, usageOf } from '../../bench/processes.ts'
+import { needs } from '../support/needs.ts'
 
 describe('process resource usage', () => {
   const numbers = Array.from({ length: 40 }, (_, i) => `${i + 3}`)
@@ -29,7 +30,7 @@ describe('process resource usage', () => {
     assert.equal(usageOf(2 ** 30), undefined)
   })
 
-  it('increases for the current process', { skip: process.platform !== 'linux' }, () => {
+  it('increases for the current process', needs('linux'), () => {
     const before = usageOf(process.pid)!
     assert.ok(before.rssBytes > 1e6)
     while (usageOf(process.pid)!.cpuMs === before.cpuMs) Math.hypot(1, 2)

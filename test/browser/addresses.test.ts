@@ -2,12 +2,13 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { Browser } from 'playwright-core'
 import { TcpProxy } from '../conformance/transport-grpc-lab.ts'
-import { launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { launchBrowser, BROWSER, openConsole } from '../support/browser.ts'
 import { TestCluster } from '../support/cluster.ts'
+import { needs } from '../support/needs.ts'
 
 const OPTIONS = { expectedErrors: /net::ERR_/ }
 
-describe('the console of nodes whose advertised names do not resolve', { skip: NO_BROWSER }, () => {
+describe('the console of nodes whose advertised names do not resolve', needs(BROWSER), () => {
   let browser: Browser
   let cluster: TestCluster
   const at = (id: string): string => cluster.node(id).clientAddress

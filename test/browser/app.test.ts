@@ -3,15 +3,16 @@ import { after, before, describe, it } from 'node:test'
 import type { Browser } from 'playwright-core'
 import { BalsaClient } from '../../src/index.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
-import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { assertAccessible, launchBrowser, BROWSER, openConsole } from '../support/browser.ts'
 import { callConsole } from '../support/console.ts'
 import { type LiveNode, startLiveNode, allFeatures } from '../support/live-cluster.ts'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { Authority, writeFiles } from '../support/tls/authority.ts'
 import { until } from '../support/until.ts'
 import { AUDIENCE, IdentityProvider } from '../support/identity-provider.ts'
 
-describe('the console layout', { skip: NO_BROWSER }, () => {
+describe('the console layout', needs(BROWSER), () => {
   let browser: Browser
   let node: LiveNode
   before(async () => {

@@ -6,8 +6,9 @@ import type { Browser, Page } from 'playwright-core'
 import { CLI } from '../../bench/command.ts'
 import { BalsaClient } from '../../src/index.ts'
 import { STAMP_VALID_MS } from '../../src/wire/keys/times.ts'
-import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { assertAccessible, launchBrowser, BROWSER, openConsole } from '../support/browser.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import { needs } from '../support/needs.ts'
 import { until } from '../support/until.ts'
 
 const MARKUP = '<img src=x>'
@@ -20,7 +21,7 @@ async function showSince(page: Page, time: string): Promise<void> {
   await press(page, 'Show')
 }
 
-describe('values, times and changes on the Keys page', { skip: NO_BROWSER }, () => {
+describe('values, times and changes on the Keys page', needs(BROWSER), () => {
   let browser: Browser
   let node: LiveNode
   let client: BalsaClient

@@ -4,15 +4,16 @@ import { generateIdentity, identityToRecipient } from 'age-encryption'
 import type { Browser } from 'playwright-core'
 import { BalsaClient } from '../../src/index.ts'
 import { balsaOk } from '../cli/support/balsa.ts'
-import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { assertAccessible, launchBrowser, BROWSER, openConsole } from '../support/browser.ts'
 import { callConsole } from '../support/console.ts'
 import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 const MARKUP = '<img src=x>'
 
-describe("the console's pages for operators", { skip: NO_BROWSER }, () => {
+describe("the console's pages for operators", needs(BROWSER), () => {
   let browser: Browser
   let cluster: LiveCluster
   before(async () => {

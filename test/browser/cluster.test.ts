@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { Browser, Page } from 'playwright-core'
-import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { assertAccessible, launchBrowser, BROWSER, openConsole } from '../support/browser.ts'
 import { TestCluster } from '../support/cluster.ts'
 import { allFeatures, startLiveNode } from '../support/live-cluster.ts'
+import { needs } from '../support/needs.ts'
 
 function shows(page: Page, id: string, text: string | RegExp): Promise<void> {
   return page
@@ -12,7 +13,7 @@ function shows(page: Page, id: string, text: string | RegExp): Promise<void> {
     .waitFor()
 }
 
-describe('the Cluster page', { skip: NO_BROWSER }, () => {
+describe('the Cluster page', needs(BROWSER), () => {
   let browser: Browser
   let cluster: TestCluster
   before(async () => {

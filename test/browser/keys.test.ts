@@ -6,16 +6,17 @@ import type { Browser, Page } from 'playwright-core'
 import { CLI } from '../../bench/command.ts'
 import { BalsaClient } from '../../src/client/client.ts'
 import { setLimit } from '../../src/client/admin/operator-call.ts'
-import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { assertAccessible, launchBrowser, BROWSER, openConsole } from '../support/browser.ts'
 import { kubernetesPod } from '../support/kubernetes-object.ts'
 import { type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import { needs } from '../support/needs.ts'
 
 const press = (page: Page, name: string) => page.getByRole('button', { name, exact: true }).click()
 const follow = (page: Page, name: string) => page.getByRole('link', { name }).click()
 const see = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor()
 const region = (page: Page, name: string) => page.getByRole('region', { name }).textContent()
 
-describe('the Keys page', { skip: NO_BROWSER }, () => {
+describe('the Keys page', needs(BROWSER), () => {
   let browser: Browser
   let node: LiveNode
   let client: BalsaClient

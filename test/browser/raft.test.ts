@@ -3,15 +3,16 @@ import { after, before, describe, it } from 'node:test'
 import type { Browser } from 'playwright-core'
 import { balsa } from '../cli/support/balsa.ts'
 import { TcpProxy } from '../conformance/transport-grpc-lab.ts'
-import { assertAccessible, launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { assertAccessible, launchBrowser, BROWSER, openConsole } from '../support/browser.ts'
 import { callConsole } from '../support/console.ts'
 import { allFeatures, startLiveNode } from '../support/live-cluster.ts'
+import { needs } from '../support/needs.ts'
 import { npmStart, type StartedCluster } from '../support/npm-start.ts'
 import { until } from '../support/until.ts'
 
 const PROXY = 'https://proxy.test'
 
-describe('the Raft page', { skip: NO_BROWSER }, () => {
+describe('the Raft page', needs(BROWSER), () => {
   let browser: Browser
   let cluster: StartedCluster
   before(async () => {

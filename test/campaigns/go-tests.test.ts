@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { runGoTests } from '../../campaigns/compat/go-tests.ts'
 import { Checks } from '../../campaigns/compat/suite.ts'
+import { needs, program } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 /** In the format of `-test.v=test2json`. */
@@ -19,7 +20,7 @@ const OUTPUT = [
   '\x16--- SKIP: TestWatch (0.00s)',
 ]
 
-describe('runGoTests', () => {
+describe('runGoTests', needs('posix', program('cat')), () => {
   it('names the tests that skip themselves, and fails those without an allowed reason', async (t) => {
     const folder = temporaryDirectory()
     const program = join(folder, 'example.test')

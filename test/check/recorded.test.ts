@@ -3,12 +3,13 @@ import { describe, it } from 'node:test'
 import { check } from '../../src/tools/check/check.ts'
 import { appendModel } from '../../src/tools/check/models/append.ts'
 import { registerModel } from '../../src/tools/check/models/register.ts'
-import { absent, parseAppend, parseJepsen, readRecorded, recorded } from './support/shared.ts'
+import { needs } from '../support/needs.ts'
+import { HISTORIES, parseAppend, parseJepsen, readRecorded, recorded } from './support/shared.ts'
 
 /** The time limit for the whole set, including windows. It normally takes well under a second. */
 const MAX_SECONDS = 20
 
-describe('third-party histories', { skip: absent }, () => {
+describe('third-party histories', needs(HISTORIES), () => {
   it('get the known verdicts and small windows for a register', () => {
     const verdicts = JSON.parse(readRecorded('jepsen-etcd', 'verdicts.json')) as Record<string, boolean>
     const names = recorded('jepsen-etcd', '.log')

@@ -9,11 +9,12 @@ import { readBuild } from '../../src/cli/build.ts'
 import { newProgram } from '../../src/cli/run.ts'
 import { BalsaClient } from '../../src/index.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { fakeWorld } from './support/fake-context.ts'
 
 describe('the build commit', () => {
-  it('comes only from the source repository', () => {
+  it('comes only from the source repository', needs('git'), () => {
     const root = temporaryDirectory()
     const git = (...args: string[]) =>
       execFileSync('git', ['-c', 'user.name=a', '-c', 'user.email=a@a.test', ...args], {

@@ -7,6 +7,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
+import { needs } from '../support/needs.ts'
 import { reservePorts } from '../support/ports.ts'
 import { run } from '../support/programs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -24,12 +25,14 @@ const WITHOUT_HOME = [
 ]
 const BALSA = [...WITHOUT_HOME, MAIN]
 
-const skip =
-  !String(spawnSync('unshare', [...WITHOUT_HOME, '--eval', 'os.homedir()']).stderr).includes(
+const NAMESPACE = {
+  what: 'permission to create a user namespace',
+  isMet: String(spawnSync('unshare', [...WITHOUT_HOME, '--eval', 'os.homedir()']).stderr).includes(
     'uv_os_homedir',
-  ) && 'needs permission to create a user namespace'
+  ),
+}
 
-describe('a user who has neither HOME nor an entry in /etc/passwd', { skip }, () => {
+describe('a user who has neither HOME nor an entry in /etc/passwd', needs(NAMESPACE), () => {
   it('can run a node, and use it from the shell', async (t) => {
     const [port] = await reservePorts(1)
     const address = `127.0.0.1:${port}`

@@ -3,9 +3,10 @@ import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { delimiter, dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import { ownCommand } from '../../src/cli/own-command.ts'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
-describe('the command in hints', { skip: process.platform === 'win32' }, () => {
+describe('the command in hints', needs('posix'), () => {
   const root = temporaryDirectory()
   function create(path: string, target?: string): string {
     const file = join(root, path)

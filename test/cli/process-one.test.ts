@@ -7,11 +7,16 @@ import { fileURLToPath } from 'node:url'
 import { BalsaClient } from '../../src/client/client.ts'
 import { handleSignalsAsPid1 } from '../../src/cli/signals.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
+import { needs } from '../support/needs.ts'
 
 const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 
-/** Runs a program as PID 1, as Docker does. */
-const AS_PID_1 = ['unshare', '--user', '--map-root-user', '--pid', '--fork', '--kill-child'] as const
+/** With these options, unshare runs a program as PID 1, as Docker does. */
+const AS_PID_1 = ['--user', '--map-root-user', '--pid', '--fork', '--kill-child']
+const NAMESPACE = {
+  what: 'unshare, and permission to create a PID namespace',
+  isMet: spawnSync('unshare', [...AS_PID_1, 'true']).status === 0,
+}
 
 describe('PID 1 in a container', () => {
   it('exits on a signal unless the command also handles it', () => {
@@ -28,15 +33,12 @@ describe('PID 1 in a container', () => {
     assert.deepEqual(codes, [143, 130])
   })
 
-  it('can be stopped while it watches', async (t) => {
-    const [unshare, ...options] = AS_PID_1
-    if (spawnSync(unshare, [...options, 'true']).status !== 0)
-      return t.skip('this system does not let a user make a process 1')
+  it('can be stopped while it watches', needs(NAMESPACE), async () => {
     await using node = await startLiveNode()
     await using client = new BalsaClient({ endpoints: [node.clientAddress] })
     for (const signal of ['SIGTERM', 'SIGINT'] as const) {
       const program = [process.execPath, MAIN, 'watch', '--endpoints', node.clientAddress]
-      const outer = spawn(unshare, [...options, ...program], { stdio: ['ignore', 'pipe', 'inherit'] })
+      const outer = spawn('unshare', [...AS_PID_1, ...program], { stdio: ['ignore', 'pipe', 'inherit'] })
       const ended = once(outer, 'close') as Promise<[number | null]>
       // It prints a change only after the watch has started.
       const timer = setInterval(() => void client.put('a', 'b'), 100)

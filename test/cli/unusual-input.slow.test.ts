@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { BalsaClient } from '../../src/client/client.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import { needs } from '../support/needs.ts'
 import { balsaIn, realWorld } from './support/balsa.ts'
 
 describe('commands with unusual input', () => {
@@ -56,18 +57,14 @@ describe('commands with unusual input', () => {
     assert.match(text, /"from a to b/)
   })
 
-  it(
-    'refuse a key that does not fit into the environment',
-    { skip: process.platform !== 'linux' },
-    async () => {
-      const { revision } = await client.put(Buffer.alloc(65_536, 0xff), '')
-      const watch = ['watch', '--from-revision', `${revision}`, '--exec', 'exit 9']
-      const { exitCode, errors } = await run(...watch)
-      assert.equal(exitCode, 2)
-      assert.match(errors, /too long for BALSA_KEY; retry with --base64/)
-      assert.equal((await run(...watch, '--base64')).exitCode, 9)
-    },
-  )
+  it('refuse a key that does not fit into the environment', needs('linux'), async () => {
+    const { revision } = await client.put(Buffer.alloc(65_536, 0xff), '')
+    const watch = ['watch', '--from-revision', `${revision}`, '--exec', 'exit 9']
+    const { exitCode, errors } = await run(...watch)
+    assert.equal(exitCode, 2)
+    assert.match(errors, /too long for BALSA_KEY; retry with --base64/)
+    assert.equal((await run(...watch, '--base64')).exitCode, 9)
+  })
 
   it('refuse a transaction that is nested too deeply', async () => {
     const nested = (levels: number) =>

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { balsaOk } from '../cli/support/balsa.ts'
-import { skip } from './support/chart.ts'
+import { needs, program } from '../support/needs.ts'
 import { expect, finish, RECOVER, Release } from './support/release.ts'
 
-describe("the chart's maintenance jobs", { skip }, () => {
+describe("the chart's maintenance jobs", needs(program('helm')), () => {
   it('restore a backup, and change nothing if it cannot be read', async () => {
     await using release = await Release.create('balsa-0')
     const source = join(release.dir, 'backup')

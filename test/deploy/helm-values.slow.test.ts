@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
-import { render, skip } from './support/chart.ts'
+import { needs, program } from '../support/needs.ts'
+import { render } from './support/chart.ts'
 
 interface Schema {
   readonly properties?: Readonly<Record<string, Schema>>
@@ -111,13 +112,13 @@ describe("the Helm chart's values", () => {
   })
 
   for (const [path, [value, requires]] of Object.entries(EXAMPLES)) {
-    it(`${path} has an effect${requires ? ', and is refused alone' : ''}`, { skip }, () => {
+    it(`${path} has an effect${requires ? ', and is refused alone' : ''}`, needs(program('helm')), () => {
       assert.ok(objectsOf({ ...requires, [path]: value }) !== objectsOf({ ...requires }))
       if (requires) assert.throws(() => objectsOf({ [path]: value }), /requires? /)
     })
   }
 
-  it('are refused where another value overrides them', { skip }, () => {
+  it('are refused where another value overrides them', needs(program('helm')), () => {
     const labels = { 'app.kubernetes.io/part-of': 'shop' }
     for (const [values, message] of [
       [{ 'networkPolicy.enabled': false, 'networkPolicy.clients': [{}] }, /requires networkPolicy.enabled/],
@@ -127,7 +128,7 @@ describe("the Helm chart's values", () => {
       assert.throws(() => objectsOf(values), message)
   })
 
-  it('may be left over from a finished task', { skip }, () => {
+  it('may be left over from a finished task', needs(program('helm')), () => {
     const leftOver = { ...RESTORE, 'maintenance.task': '' }
     assert.equal(objectsOf(leftOver, '--is-upgrade'), objectsOf({}, '--is-upgrade'))
     assert.equal(objectsOf({ ...leftOver, bootstrap: false }), objectsOf({ bootstrap: false }))

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import * as fs from 'node:fs'
 import { describe, it } from 'node:test'
+import { needs, program } from '../support/needs.ts'
 import { until } from '../support/until.ts'
-import { skip } from './support/chart.ts'
 import { finish, RECOVER, Release } from './support/release.ts'
 
-describe("the chart's pods", { skip }, () => {
+describe("the chart's pods", needs(program('helm')), () => {
   it('set their old data aside only once the new cluster runs', async () => {
     await using release = await Release.create('balsa-0', 'balsa-1')
     await finish(release.request(RECOVER))

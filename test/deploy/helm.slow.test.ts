@@ -12,8 +12,9 @@ import type { Role } from 'kubernetes-types/rbac/v1.js'
 import { resolveConfig } from '../../src/config/config.ts'
 import { flagOf, SETTING_KEYS } from '../../src/config/settings.ts'
 import { environmentName } from '../../src/config/variables.ts'
+import { needs, program } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
-import { find, render, skip } from './support/chart.ts'
+import { find, render } from './support/chart.ts'
 import {
   type Manifest,
   podEnvironment,
@@ -90,7 +91,7 @@ function lastCommandOf(manifests: readonly Manifest[]): string {
   return readFileSync(join(dir, 'last'), 'utf8').trim()
 }
 
-describe('the Helm chart', { skip }, () => {
+describe('the Helm chart', needs(program('helm')), () => {
   it('matches the API schemas', () => {
     const maintenance = {
       task: 'restore',

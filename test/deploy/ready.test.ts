@@ -8,6 +8,7 @@ import { after, before, describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import type { RunningNode } from '../../src/server/node.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
+import { needs, program } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
@@ -15,7 +16,7 @@ const SCRIPT = fileURLToPath(new URL('../../docker/ready.sh', import.meta.url))
 
 const TLS = fileURLToPath(new URL('../support/tls', import.meta.url))
 
-describe("the image's health check", () => {
+describe("the image's health check", needs('linux', program('bash')), () => {
   let node: RunningNode
   let folder = ''
   before(async () => {

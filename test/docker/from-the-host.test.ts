@@ -4,7 +4,8 @@ import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, afterEach, before, describe, it } from 'node:test'
 import { balsa, balsaOk } from '../cli/support/balsa.ts'
-import { launchBrowser, NO_BROWSER, openConsole } from '../support/browser.ts'
+import { launchBrowser, BROWSER, openConsole } from '../support/browser.ts'
+import { needs } from '../support/needs.ts'
 import { until } from '../support/until.ts'
 import { ComposeCluster } from './support/compose.ts'
 
@@ -90,7 +91,7 @@ describe('three containers on changed ports, from the host', () => {
       for (const id of others) await becomes(id, 'healthy')
     })
 
-    it(`have a console whose links work after \`${fault}\``, { skip: NO_BROWSER }, async () => {
+    it(`have a console whose links work after \`${fault}\``, needs(BROWSER), async () => {
       await using browser = await launchBrowser()
       await using tab = await openConsole(browser, at('n1'), 'cluster', { expectedErrors: /net::ERR_/ })
       await tab.page.getByText('3 of 3 nodes reachable').waitFor()

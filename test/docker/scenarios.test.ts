@@ -12,6 +12,7 @@ import {
   type ChaosTarget,
 } from '../../src/tools/chaos/index.ts'
 import { transportsIn } from '../cluster/support/peer-transports.ts'
+import { skipUnless } from '../support/needs.ts'
 import { ComposeCluster } from './support/compose.ts'
 
 const DIR = fileURLToPath(new URL('../../docker/scenarios/', import.meta.url))
@@ -61,9 +62,9 @@ for (const { count, files, basePort } of CLUSTERS) {
 
     for (const { file, scenario } of scenarios.filter(({ scenario }) => scenario.nodes === count)) {
       it(`${scenario.name} (${file})`, async (t) => {
-        if (scenario.steps.some((step) => 'do' in step && isLink(step.do)) && !target.supports.has('cut')) {
-          return t.skip("no way into the containers' networks: it takes root, nsenter and iptables")
-        }
+        const cutsLinks = scenario.steps.some((step) => 'do' in step && isLink(step.do))
+        const access = { what: 'root, nsenter and iptables', isMet: target.supports.has('cut') }
+        if (cutsLinks && skipUnless(t, access)) return
         const result = await run({
           target,
           name: scenario.name,

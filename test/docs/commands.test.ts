@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import { Command } from 'commander'
@@ -8,6 +7,7 @@ import { normalizeArgs } from '../../src/cli/command-line.ts'
 import { COMMANDS } from '../../src/cli/program.ts'
 import { addCommands } from '../../src/cli/run.ts'
 import { fakeWorld } from '../cli/support/fake-context.ts'
+import { grepProject, projectFiles } from '../support/project-files.ts'
 
 const ROOT = dirname(dirname(import.meta.dirname))
 
@@ -33,11 +33,7 @@ async function knownToBalsa(): Promise<(name: string) => boolean> {
 }
 
 describe('the commands in the documentation', () => {
-  const listed = execFileSync('git', ['ls-files', '--cached', '--others', '--exclude-standard', '*.md'], {
-    cwd: ROOT,
-    encoding: 'utf8',
-  })
-  const pages = listed.split('\n').filter((page) => page !== '' && existsSync(join(ROOT, page)))
+  const pages = projectFiles(/\.md$/)
   const code = pages.flatMap((page) => codeOf(readFileSync(join(ROOT, page), 'utf8')))
   const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {
     scripts: Record<string, string>
@@ -74,11 +70,8 @@ describe('the commands in the documentation', () => {
   })
 
   it('do not refer to doc pages in their messages', () => {
-    const named = execFileSync('git', ['grep', '-nE', 'docs/[a-z-]+\\.md', '--', 'src/*.ts', 'src/*.tsx'], {
-      cwd: ROOT,
-      encoding: 'utf8',
-    })
-    const outsideComments = named.split('\n').filter((line) => !/^$|^[^:]+:\d+: *(\/\/|\/?\*)/.test(line))
+    const named = grepProject(/docs\/[a-z-]+\.md/, /^src\/.*\.tsx?$/)
+    const outsideComments = named.filter((line) => !/^[^:]+:\d+: *(\/\/|\/?\*)/.test(line))
     assert.deepEqual(outsideComments, [])
   })
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { basename, dirname, join, sep } from 'node:path'
 import { describe, it } from 'node:test'
 import { REDIRECTS } from '../../site/redirects.mjs'
+import { grepProject, projectFiles } from '../support/project-files.ts'
 import { anchorsOf, deadLinks, linksOf } from './links.ts'
 
 const ROOT = dirname(dirname(import.meta.dirname))
@@ -16,11 +16,7 @@ const NAMED_BY_RELEASES = [
 ]
 
 describe('the documentation', () => {
-  const listed = execFileSync('git', ['ls-files', '--cached', '--others', '--exclude-standard', '*.md'], {
-    cwd: ROOT,
-    encoding: 'utf8',
-  })
-  const pages = listed.split('\n').filter((page) => page !== '' && existsSync(join(ROOT, page)))
+  const pages = projectFiles(/\.md$/)
   const textOf = (page: string) => readFileSync(join(ROOT, page), 'utf8')
 
   it('has pages', () =>
@@ -48,12 +44,10 @@ describe('the documentation', () => {
   })
 
   it('has every page and heading that the source and the deployment files name', () => {
-    const pattern = '\\bdocs/[a-z-]+\\.md(#[a-z-]+)?'
-    const named = execFileSync('git', ['grep', '-ohE', pattern, '--', 'src', 'deploy', 'docker', 'protos'], {
-      cwd: ROOT,
-      encoding: 'utf8',
-    })
-    for (const link of new Set(named.trim().split('\n'))) {
+    const lines = grepProject(/docs\//, /^(src|deploy|docker|protos)\//)
+    const named = lines.join('\n').match(/\bdocs\/[a-z-]+\.md(#[a-z-]+)?/g)
+    assert.ok(named)
+    for (const link of new Set(named)) {
       const [page = '', anchor] = link.split('#')
       assert.ok(pages.includes(page), link)
       assert.ok(anchor === undefined || anchorsOf(textOf(page)).includes(anchor), link)

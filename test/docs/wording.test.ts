@@ -1,18 +1,16 @@
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
 import { describe, it } from 'node:test'
 import { Command } from 'commander'
 import { addGlobalOptions } from '../../src/cli/global-options.ts'
 import { Level } from '../../src/wire/feature-level.ts'
+import { projectFiles } from '../support/project-files.ts'
 import { linksOf } from './links.ts'
 
 const ROOT = join(import.meta.dirname, '../..')
 
-const PAGES = execFileSync('git', ['ls-files', '*.md'], { cwd: ROOT, encoding: 'utf8' })
-  .split('\n')
-  .filter((page) => page !== '' && !page.startsWith('test/') && existsSync(join(ROOT, page)))
+const PAGES = projectFiles(/\.md$/).filter((page) => !page.startsWith('test/'))
 
 /** Seven or more hexadecimal digits, with both a letter and a digit, that are not part of a version or a path. */
 const COMMIT = /(?<![\w+/-])(?=\d*[a-f])(?=[a-f]*\d)(?:[\da-f]{7,12}|[\da-f]{40})\b/g

@@ -12,6 +12,7 @@ import {
 } from '../../src/raft/configuration.ts'
 import { progressOfMembers, Progress } from '../../src/raft/progress.ts'
 import type { NodeId } from '../../src/raft/types.ts'
+import { needs } from '../support/needs.ts'
 import { type RecordedCase, recordedCases } from './support/recorded-cases.ts'
 
 const LIMITS = { maxInFlightBytes: 1, maxInFlightEntries: 1 }
@@ -63,9 +64,9 @@ function describeAll(configuration: Configuration, progress: ReadonlyMap<NodeId,
   return [head, ...members].join('\n')
 }
 
-const { skip, files } = recordedCases('raft-confchange')
+const { data, files } = recordedCases('raft-confchange')
 
-describe('configuration changes, in third-party test cases', { skip }, () => {
+describe('configuration changes, in third-party test cases', needs(data), () => {
   for (const [file, recorded] of files) {
     const cases = recorded.map(parse)
     it(`${file}: ${cases.length} cases`, () => {

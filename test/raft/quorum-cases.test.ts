@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { countVotes, Quorum, reachedByMajority } from '../../src/raft/voting/quorum.ts'
 import type { NodeId } from '../../src/raft/types.ts'
+import { needs } from '../support/needs.ts'
 import { type RecordedCase, recordedCases } from './support/recorded-cases.ts'
 
 interface Case {
@@ -55,9 +56,9 @@ function vote({ voters, outgoing, values }: Case): string {
   return { won: 'VoteWon', lost: 'VoteLost', pending: 'VotePending' }[result]
 }
 
-const { skip, files } = recordedCases('raft-quorum')
+const { data, files } = recordedCases('raft-quorum')
 
-describe('quorum arithmetic, in third-party test cases', { skip }, () => {
+describe('quorum arithmetic, in third-party test cases', needs(data), () => {
   for (const [file, recorded] of files) {
     const cases = recorded.map(parse)
     it(`${file}: ${cases.length} cases`, () => {

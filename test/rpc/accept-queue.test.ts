@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { it } from 'node:test'
+import { needs } from '../support/needs.ts'
 import { testServer } from './support.ts'
 
 /** More than Node's default backlog. */
@@ -9,9 +10,9 @@ const CLIENTS = 600
 const LIMIT_FILE = '/proc/sys/net/core/somaxconn'
 
 const hasRoom = existsSync(LIMIT_FILE) && Number(readFileSync(LIMIT_FILE, 'utf8')) >= CLIENTS
-const skip = !hasRoom && `requires Linux with a net.core.somaxconn of at least ${CLIENTS}`
+const BACKLOG = { what: `a net.core.somaxconn of at least ${CLIENTS}`, isMet: hasRoom }
 
-it('lets a crowd of clients connect while the server is busy', { skip }, async (t) => {
+it('lets a crowd of clients connect while the server is busy', needs('linux', BACKLOG), async (t) => {
   const server = testServer()
   t.after(() => server.destroy())
   const port = await server.listen('127.0.0.1', 0)

@@ -9,6 +9,7 @@ import { Keepalive } from '../../src/rpc/keepalive.ts'
 import type { StreamStatus } from '../../src/rpc/message-stream.ts'
 import { TcpProxy } from '../conformance/transport-grpc-lab.ts'
 import { ManualClock } from '../support/manual-clock.ts'
+import { skipUnless } from '../support/needs.ts'
 import { until } from '../support/until.ts'
 import { fakeHosts, isGrpcJs, notOnGrpcJs } from './stacks.ts'
 import { Acceptor, closeAll, closeLater, dial } from './support.ts'
@@ -163,8 +164,11 @@ describe('a dialed stream', () => {
       stream.respond({ ':status': 200, 'grpc-status': '0' }, { endStream: true })
     })
     server.listen(0, '::1')
-    const [error] = (await Promise.race([once(server, 'listening'), once(server, 'error')])) as unknown[]
-    if (error !== undefined) return t.skip('no IPv6 here')
+    const isMet = await once(server, 'listening').then(
+      () => true,
+      () => false,
+    )
+    if (skipUnless(t, { what: 'IPv6', isMet })) return
     closeLater(() => server.close())
     const { port } = server.address() as AddressInfo
     const { address } = await listener((socket) => server.emit('connection', socket))

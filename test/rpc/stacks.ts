@@ -6,6 +6,7 @@ import * as grpc from '@grpc/grpc-js'
 import { grpcJsClient } from '../../src/rpc/grpc-js/client.ts'
 import { grpcJsServer } from '../../src/rpc/grpc-js/server.ts'
 import { Hosts, type Network, type OpenSocket } from '../../src/rpc/hosts.ts'
+import { needs } from '../support/needs.ts'
 import { stack, type TestStack } from './support.ts'
 
 export const GRPC_JS: TestStack = { client: grpcJsClient(grpc), server: grpcJsServer(grpc) }
@@ -23,7 +24,7 @@ export const isGrpcJs = (): boolean => stack.client !== undefined
 
 /** The options of a test that does not apply to grpc-js. */
 export function notOnGrpcJs(reason: string): TestOptions {
-  return { skip: isGrpcJs() && reason }
+  return needs({ what: `Balsa's own gRPC stack: ${reason}`, isMet: !isGrpcJs() })
 }
 
 /** Hosts on a fake network, which also supplies the sockets that grpc-js opens. */

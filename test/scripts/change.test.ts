@@ -5,6 +5,7 @@ import { devNull } from 'node:os'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import { findChange } from '../../scripts/checks/change.mjs'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 function git(cwd: string, ...args: string[]): void {
@@ -42,7 +43,7 @@ function changeOf(root: string, options: Parameters<typeof findChange>[1] = {}):
   return [isKnown ? 'known' : 'unknown', files]
 }
 
-describe('the current change', () => {
+describe('the current change', needs('git'), () => {
   it("has every kind of changed file, but not the upstream's or ignored ones", () => {
     const { origin, root } = freshClone()
     commit(origin, 'theirs')

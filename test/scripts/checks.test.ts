@@ -18,6 +18,7 @@ import {
   sharesOf,
 } from '../../scripts/checks/table.mjs'
 import { SUITES } from '../../scripts/lib/suites.mjs'
+import { needs, program } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const read = (file: string): string => readFileSync(join(ROOT, file), 'utf8')
@@ -115,17 +116,17 @@ describe('a step', () => {
     assert.deepEqual(outcomeOf(lines, false), expected)
   })
 
-  it('counts as one test if it prints no counts', async () => {
+  it('counts as one test if it prints no counts', needs('posix', program('bash')), async () => {
     assert.equal((await run('true')).passed, 1)
     const { passed, failed, failures } = await run('echo why >&2; exit 3')
     assert.deepEqual([passed, failed, failures], [0, 1, ['why']])
   })
 
-  it('fails by its exit code, whatever it prints', async () => {
+  it('fails by its exit code, whatever it prints', needs('posix', program('bash')), async () => {
     assert.equal((await run('echo "2 passed, 0 failed, 0 skipped"; exit 1')).failed, 1)
   })
 
-  it('is stopped at its time limit, with what it has started', async () => {
+  it('is stopped at its time limit, with what it has started', needs('posix', program('bash')), async () => {
     const { failed, failures, seconds } = await run('trap "exit 0" TERM; sleep 50 & wait', 0.2)
     assert.deepEqual([failed, failures], [1, ['failed: timed out after 0.2 s']])
     assert.ok(seconds < 50)

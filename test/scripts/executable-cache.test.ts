@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import { crc32, gzipSync } from 'node:zlib'
 import { installIn, type Program, START } from '../../scripts/release/cache.mjs'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const FILES = { [START]: 'start', 'dist/empty': '', 'dist/main.js': 'main' }
@@ -23,7 +24,7 @@ function age(directory: string): string {
   return directory
 }
 
-describe("the executable's cache", { skip: process.platform !== 'linux' }, () => {
+describe("the executable's cache", needs('linux'), () => {
   const damages: Record<string, (file: string) => void> = {
     zeroed: (file) => fs.writeFileSync(file, Buffer.alloc(4)),
     truncated: (file) => fs.truncateSync(file),

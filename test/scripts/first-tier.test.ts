@@ -8,6 +8,7 @@ import { firstTierOf, mutantsOf } from '../../scripts/checks/parts.mjs'
 import { commandOf } from '../../scripts/checks/runner.mjs'
 import { ELSEWHERE, Subjects } from '../../scripts/checks/subjects.mjs'
 import { type Check, findCheck } from '../../scripts/checks/table.mjs'
+import { needs, program } from '../support/needs.ts'
 
 const FILES = filesOf(ROOT)
 
@@ -49,7 +50,7 @@ describe('the first tier', () => {
     return words.slice(words.indexOf('--') + 1)
   }
 
-  it('verifies a source file, and runs its tests and its mutants', () => {
+  it('verifies a source file, and runs its tests and its mutants', needs('posix', program('bash')), () => {
     const file = 'src/raft/leader.ts'
     const tier = new Map(firstTierOf([file]).map((check) => [check.name, check]))
     assert.deepEqual(argumentsOf(tier.get('verify')!), [file])
@@ -62,7 +63,7 @@ describe('the first tier', () => {
     assert.deepEqual(mutantsOf(['src/index.ts']), [])
   })
 
-  it('passes any file name on unchanged', () => {
+  it('passes any file name on unchanged', needs('posix', program('bash')), () => {
     const files = ["it's $HOME; *.txt", 'SEED.txt']
     assert.deepEqual(firstTierOf([...files, '--fix']).map(argumentsOf), [[...files, './--fix']])
   })

@@ -8,6 +8,7 @@ import { gateOrderOf, marked, SHARES } from '../../scripts/checks/plan.mjs'
 import { GATE_SECONDS, MACHINE, runChecks } from '../../scripts/checks/runner.mjs'
 import { outcomeOf } from '../../scripts/checks/step.mjs'
 import { type Check, CHECKS, findCheck } from '../../scripts/checks/table.mjs'
+import { needs, program } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const ALWAYS = marked('always')
@@ -17,99 +18,103 @@ const namesOf = (checks: readonly Check[]): string[] => checks.map(({ name }) =>
 /** Puts `sim-*` for each simulation, because their order depends on the share. */
 const masked = (names: readonly string[]): string[] => names.map((name) => name.replace(/^sim-.*/, 'sim-*'))
 
-describe('the gate and npm run check, in a tree without git or packages', () => {
-  const root = temporaryDirectory()
-  before(() => {
-    const sources = [
-      'src/console/api.ts',
-      'test/console/keys.test.ts',
-      'campaigns/power-cuts/main.ts',
-      'protos',
-      'tsconfig.json',
-      'tsconfig.build.json',
-      'package-lock.json',
-    ]
-    for (const path of ['.ci', 'scripts', 'spec', ...sources])
-      cpSync(join(ROOT, path), join(root, path), { recursive: true })
-    writeFileSync(join(root, 'Makefile'), '')
-  })
+describe(
+  'the gate and npm run check, in a tree without git or packages',
+  needs('posix', program('bash')),
+  () => {
+    const root = temporaryDirectory()
+    before(() => {
+      const sources = [
+        'src/console/api.ts',
+        'test/console/keys.test.ts',
+        'campaigns/power-cuts/main.ts',
+        'protos',
+        'tsconfig.json',
+        'tsconfig.build.json',
+        'package-lock.json',
+      ]
+      for (const path of ['.ci', 'scripts', 'spec', ...sources])
+        cpSync(join(ROOT, path), join(root, path), { recursive: true })
+      writeFileSync(join(root, 'Makefile'), '')
+    })
 
-  function list(program: string, args: string[]) {
-    const env = { PATH: process.env.PATH }
-    const result = spawnSync(program, [...args, '--list'], { cwd: root, env, encoding: 'utf8' })
-    return { ...result, order: /^to run, .*: (.*)/m.exec(result.stdout)?.[1]!.split(', ') }
-  }
-  const gate = (...args: string[]) => list('bash', ['.ci/run', ...args])
-  const check = (...args: string[]) => list(process.execPath, ['scripts/checks/check.mjs', ...args])
-
-  it('say that there is no known base, and fall back to the share', () => {
-    const [gated, checked] = [gate(), check()]
-    for (const { stdout, stderr } of [gated, checked]) assert.match(stdout + stderr, /^no known base: /m)
-    const [, share] = /^to repeat: bash \.ci\/run --share (\d+)$/m.exec(gated.stdout)!
-    const shared = namesOf(SHARES[Number(share) - 1]!)
-    assert.deepEqual(masked(gated.order!), masked([...namesOf([...ALWAYS, ...SIMULATIONS]), ...shared]))
-    assert.deepEqual(checked.order!.sort(), shared.sort())
-    for (const { name } of CHECKS) assert.match(gated.stdout, new RegExp(` ${name}(,|$)`, 'm'))
-  })
-
-  it("put the change's checks before the share, cheapest first, and each once", () => {
-    const share = SHARES.findIndex((checks) => namesOf(checks).includes('spec'))
-    const first = [...namesOf(ALWAYS), 'browser', 'site', 'spec', ...namesOf(SIMULATIONS)]
-    const rest = namesOf(SHARES[share]!).filter((name) => !first.includes(name))
-    assert.deepEqual(
-      masked(gate('--share', `${share + 1}`, 'spec', 'src').order!),
-      masked([...first, ...rest]),
-    )
-  })
-
-  it('say why a check runs, and what no check covers', () => {
-    const { stdout, order } = check('--all', 'spec/balsa.pml', 'Makefile')
-    assert.match(stdout, /^ +spec +\d+ min +covers spec\/balsa\.pml\n +no check covers Makefile/m)
-    assert.deepEqual(order, ['spec'])
-  })
-
-  it('run the first tier by default, and say what it leaves to the gate', () => {
-    const { status, stdout, order } = check('src/console/api.ts', '--skip', 'mutants')
-    assert.deepEqual([status, order!.sort()], [0, ['test', 'verify']])
-    assert.match(stdout, /^first tier:\n +verify +1 file\n +test +1 test file$/m)
-    const left = /^left to the gate, or to --all: (.*)/m.exec(stdout)![1]!.split(', ')
-    assert.deepEqual(left.sort(), [
-      'browser',
-      'released-interfaces',
-      'slow',
-      'the rest of test',
-      'the rest of verify',
-    ])
-  })
-
-  it('keep the mutants of a change that they cannot count, and leave XFS to the full run', () => {
-    const { status, stdout, order } = gate('test', 'campaigns')
-    assert.equal(status, 0)
-    assert.match(stdout, /^ +mutants +the change's mutants, if any$/m)
-    assert.deepEqual(
-      order!.filter((name) => /^(power-cuts|mutants)/.test(name)),
-      ['power-cuts', 'mutants'],
-    )
-  })
-
-  it('accept names and aliases', () => {
-    const { order } = check('--only', 'accounts,transaction-cost,lists', '--skip', 'work')
-    assert.deepEqual(order, ['maelstrom-transactions', 'kubernetes-token-rotation'])
-  })
-
-  it('refuse mistakes', () => {
-    for (const [{ status, stderr }, message] of [
-      [gate('--share', '99'), /^--share must be a number from 1 to \d/],
-      [gate('missing'), /missing is not a file/],
-      [check('--skip', 'simm'), /^There is no check "simm"/],
-      [check('--only', 'sim', '--all'), /^--only cannot be combined/],
-      [check('--only', 'sim', 'spec'), /^--only cannot be combined/],
-    ] as const) {
-      assert.match(stderr, message)
-      assert.equal(status, 2)
+    function list(program: string, args: string[]) {
+      const env = { PATH: process.env.PATH }
+      const result = spawnSync(program, [...args, '--list'], { cwd: root, env, encoding: 'utf8' })
+      return { ...result, order: /^to run, .*: (.*)/m.exec(result.stdout)?.[1]!.split(', ') }
     }
-  })
-})
+    const gate = (...args: string[]) => list('bash', ['.ci/run', ...args])
+    const check = (...args: string[]) => list(process.execPath, ['scripts/checks/check.mjs', ...args])
+
+    it('say that there is no known base, and fall back to the share', () => {
+      const [gated, checked] = [gate(), check()]
+      for (const { stdout, stderr } of [gated, checked]) assert.match(stdout + stderr, /^no known base: /m)
+      const [, share] = /^to repeat: bash \.ci\/run --share (\d+)$/m.exec(gated.stdout)!
+      const shared = namesOf(SHARES[Number(share) - 1]!)
+      assert.deepEqual(masked(gated.order!), masked([...namesOf([...ALWAYS, ...SIMULATIONS]), ...shared]))
+      assert.deepEqual(checked.order!.sort(), shared.sort())
+      for (const { name } of CHECKS) assert.match(gated.stdout, new RegExp(` ${name}(,|$)`, 'm'))
+    })
+
+    it("put the change's checks before the share, cheapest first, and each once", () => {
+      const share = SHARES.findIndex((checks) => namesOf(checks).includes('spec'))
+      const first = [...namesOf(ALWAYS), 'browser', 'site', 'spec', ...namesOf(SIMULATIONS)]
+      const rest = namesOf(SHARES[share]!).filter((name) => !first.includes(name))
+      assert.deepEqual(
+        masked(gate('--share', `${share + 1}`, 'spec', 'src').order!),
+        masked([...first, ...rest]),
+      )
+    })
+
+    it('say why a check runs, and what no check covers', () => {
+      const { stdout, order } = check('--all', 'spec/balsa.pml', 'Makefile')
+      assert.match(stdout, /^ +spec +\d+ min +covers spec\/balsa\.pml\n +no check covers Makefile/m)
+      assert.deepEqual(order, ['spec'])
+    })
+
+    it('run the first tier by default, and say what it leaves to the gate', () => {
+      const { status, stdout, order } = check('src/console/api.ts', '--skip', 'mutants')
+      assert.deepEqual([status, order!.sort()], [0, ['test', 'verify']])
+      assert.match(stdout, /^first tier:\n +verify +1 file\n +test +1 test file$/m)
+      const left = /^left to the gate, or to --all: (.*)/m.exec(stdout)![1]!.split(', ')
+      assert.deepEqual(left.sort(), [
+        'browser',
+        'released-interfaces',
+        'slow',
+        'the rest of test',
+        'the rest of verify',
+      ])
+    })
+
+    it('keep the mutants of a change that they cannot count, and leave XFS to the full run', () => {
+      const { status, stdout, order } = gate('test', 'campaigns')
+      assert.equal(status, 0)
+      assert.match(stdout, /^ +mutants +the change's mutants, if any$/m)
+      assert.deepEqual(
+        order!.filter((name) => /^(power-cuts|mutants)/.test(name)),
+        ['power-cuts', 'mutants'],
+      )
+    })
+
+    it('accept names and aliases', () => {
+      const { order } = check('--only', 'accounts,transaction-cost,lists', '--skip', 'work')
+      assert.deepEqual(order, ['maelstrom-transactions', 'kubernetes-token-rotation'])
+    })
+
+    it('refuse mistakes', () => {
+      for (const [{ status, stderr }, message] of [
+        [gate('--share', '99'), /^--share must be a number from 1 to \d/],
+        [gate('missing'), /missing is not a file/],
+        [check('--skip', 'simm'), /^There is no check "simm"/],
+        [check('--only', 'sim', '--all'), /^--only cannot be combined/],
+        [check('--only', 'sim', 'spec'), /^--only cannot be combined/],
+      ] as const) {
+        assert.match(stderr, message)
+        assert.equal(status, 2)
+      }
+    })
+  },
+)
 
 describe("the gate's order", () => {
   it('has every simulation before packaging and Kubernetes, and one that covers the change first', () => {
@@ -255,7 +260,7 @@ describe('a run of checks', () => {
     assert.ok(seconds <= GATE_SECONDS)
   })
 
-  it('continues after a command fails, and adds up the counts', async () => {
+  it('continues after a command fails, and adds up the counts', needs('posix', program('bash')), async () => {
     const commands = ['echo failed: seed SEED; exit 1', 'echo 3 passed, 0 failed, 0 skipped']
     const checks = commands.map((command, i) => ({ ...ALWAYS[0]!, name: `fake-${i}`, command, needs: [] }))
     const lines: string[] = []

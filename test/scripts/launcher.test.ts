@@ -3,11 +3,12 @@ import { execFileSync } from 'node:child_process'
 import { copyFileSync, mkdirSync, realpathSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { acceptedOptions } from '../../scripts/release/node-options.mjs'
 import { COMMANDS } from '../../src/cli/program.ts'
 
-describe("the Debian package's launcher", { skip: process.platform === 'win32' }, () => {
+describe("the Debian package's launcher", needs('linux'), () => {
   it('finds the program through any symbolic link, with nothing on the PATH', () => {
     const cwd = realpathSync(temporaryDirectory())
     const usr = join(cwd, 'my usr')

@@ -2,9 +2,10 @@ import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { it } from 'node:test'
 import { changesIn } from '../../scripts/release/changes.mjs'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
-it('a release names the files that differ from its commit', () => {
+it('a release names the files that differ from its commit', needs('posix', 'git'), () => {
   const cwd = temporaryDirectory()
   const shell = (script: string) => execFileSync('sh', ['-ec', script], { cwd, stdio: 'pipe' })
   shell(`git init; mkdir docs; touch docs/page own.log; echo '*.log' >.gitignore; git add .

@@ -5,6 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
+import { needs } from '../support/needs.ts'
 import { isInstalled, run } from '../support/programs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
@@ -14,9 +15,10 @@ const MAIN = pathOf('dist/cli/main.js')
 
 const UNSHARE = ['--user', '--map-root-user', '--net', '--mount']
 const ADD_IPV6 = 'ip link set lo up && ip address add fd00:b::1/128 dev lo nodad'
-const skip =
-  !(await isInstalled('unshare', ...UNSHARE, 'sh', '-c', ADD_IPV6)) &&
-  'needs IPv6, the ip command, and permission to create a network namespace'
+const NAMESPACE = {
+  what: 'IPv6, the ip command, and permission to create a network namespace',
+  isMet: await isInstalled('unshare', ...UNSHARE, 'sh', '-c', ADD_IPV6),
+}
 
 /** A private network in which nodes can bind to wildcards, with its own /etc/hosts. */
 class Network {
@@ -70,7 +72,7 @@ class Network {
   }
 }
 
-describe('nodes on [::], with names that resolve only to IPv6', { skip }, () => {
+describe('nodes on [::], with names that resolve only to IPv6', needs(NAMESPACE), () => {
   const network = new Network()
   const json = async <T>(endpoint: string, ...args: string[]): Promise<T> =>
     JSON.parse(await network.balsa(endpoint, ...args, '--json')) as T
@@ -142,7 +144,7 @@ describe('nodes on [::], with names that resolve only to IPv6', { skip }, () => 
   })
 })
 
-describe("a node with the image's settings, where IPv6 is turned off", { skip }, () => {
+describe("a node with the image's settings, where IPv6 is turned off", needs(NAMESPACE), () => {
   const network = new Network()
   after(() => network.close())
 

@@ -11,7 +11,8 @@ import { COMMANDS } from '../../src/cli/program.ts'
 import { addCommands, newProgram } from '../../src/cli/run.ts'
 import { fakeWorld } from '../cli/support/fake-context.ts'
 import { linksOf } from '../docs/links.ts'
-import { launchBrowser, NO_BROWSER } from '../support/browser.ts'
+import { launchBrowser, BROWSER } from '../support/browser.ts'
+import { needs } from '../support/needs.ts'
 import { INSTALL_MS, run } from '../support/programs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
@@ -53,7 +54,7 @@ async function view(root: string, ...flags: string[]) {
   return { url: address()!, [Symbol.asyncDispose]: stop }
 }
 
-describe('the site', { skip: NO_BROWSER }, () => {
+describe('the site', needs(BROWSER), () => {
   let browser: Browser
   let server: Awaited<ReturnType<typeof view>>
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { describe, it } from 'node:test'
 import { SpaceProbe, type SpaceProbeDeps } from '../../src/storage/disk-space.ts'
+import { program, skipUnless } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const GIB = 1024 ** 3
@@ -36,7 +37,7 @@ describe('free disk space', () => {
     const folder = temporaryDirectory()
     const { totalBytes, freeBytes } = await new SpaceProbe(folder).space()
     assert.ok(freeBytes > 0 && freeBytes <= totalBytes)
-    if (process.platform === 'win32') return t.skip('there is no df')
+    if (skipUnless(t, 'posix', program('df'))) return
     const [, line = ''] = execFileSync('df', ['-Pk', folder], { encoding: 'utf8' }).split('\n')
     assert.equal(totalBytes, 1024 * Number(/\s(\d+)\s/.exec(line)?.[1]))
   })

@@ -4,9 +4,10 @@ import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { isWorldAccessible, makePrivateDirectory } from '../../src/storage/private-directory.ts'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
-describe('a data directory', { skip: process.platform === 'win32' }, () => {
+describe('a data directory', needs('posix'), () => {
   let base: string
   const modeOf = (path: string): number => statSync(path).mode & 0o777
   before(() => {

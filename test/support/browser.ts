@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import axe from 'axe-core'
 import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core'
+import { type Condition } from './needs.ts'
 
 const CHROMIUM =
   process.env.BALSA_CHROMIUM ??
@@ -10,13 +11,14 @@ const CHROMIUM =
     .flatMap((name) => (process.env.PATH ?? '').split(delimiter).map((folder) => join(folder, name)))
     .find((path) => existsSync(path))
 
-/** The `skip` option of tests that need a browser. */
-export const NO_BROWSER =
-  CHROMIUM === undefined && 'NO BROWSER: install Chromium, or name it in BALSA_CHROMIUM'
+export const BROWSER: Condition = {
+  what: 'Chromium, on the PATH or in BALSA_CHROMIUM',
+  isMet: CHROMIUM !== undefined,
+}
 
 /** Starts a headless Chromium in which `.test` names resolve to loopback and no other names resolve. */
 export function launchBrowser(): Promise<Browser> {
-  if (NO_BROWSER) throw new Error(NO_BROWSER)
+  if (!BROWSER.isMet) throw new Error(`this needs ${BROWSER.what}`)
   const names = 'MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost'
   return chromium.launch({
     executablePath: CHROMIUM,

@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
+import type { TestContext } from 'node:test'
 
 const ON_WINDOWS = process.platform === 'win32'
 
@@ -28,7 +29,7 @@ export type Need = keyof typeof SYSTEM | Condition
 
 /**
  * The options of a test or suite that needs more than Node.js and npm. Where something is missing, the runner names the
- * test and what it lacks. This is the only way to skip a test.
+ * test and what it lacks.
  *
  *     it('reads a named pipe', needs('posix', program('mkfifo')), () => {})
  */
@@ -36,6 +37,13 @@ export function needs(...all: readonly Need[]): { readonly skip: string | false 
   const conditions = all.map((need) => (typeof need === 'string' ? SYSTEM[need] : need))
   const missing = conditions.filter(({ isMet }) => !isMet).map(({ what }) => what)
   return { skip: missing.length > 0 && `needs ${missing.join(', ')}` }
+}
+
+/** The same for a need that shows only while the test runs. Returns whether the test is skipped, and must return. */
+export function skipUnless(test: TestContext, ...all: readonly Need[]): boolean {
+  const { skip } = needs(...all)
+  if (skip) test.skip(skip)
+  return skip !== false
 }
 
 /** A program on the PATH. */

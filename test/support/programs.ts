@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process'
+import { delimiter } from 'node:path'
 
 /** Go's usual location, in case it is not on the PATH. */
 const GO_BIN = '/usr/local/go/bin'
@@ -29,7 +30,7 @@ export function run(file: string, args: readonly string[], options: RunOptions =
   const how = {
     cwd,
     ...user,
-    env: { ...process.env, PATH: `${process.env.PATH}:${GO_BIN}`, ...env },
+    env: { ...process.env, PATH: `${process.env.PATH}${delimiter}${GO_BIN}`, ...env },
     encoding: 'latin1',
     maxBuffer: 64 * 1024 * 1024,
     timeout: timeoutMs,

@@ -3,11 +3,12 @@ import { afterEach, before, describe, it } from 'node:test'
 import { systemClock } from '../../src/common/clock.ts'
 import { Credentials } from '../../src/rpc/tls/credentials.ts'
 import { closeAll, closeLater } from '../rpc/support.ts'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { Authority, writeFiles } from '../support/tls/authority.ts'
 import { NamedPeers, until, type NamedNode } from './named-peers.ts'
 
-describe('one certificate for all peers', { skip: process.platform !== 'linux' }, () => {
+describe('one certificate for all peers', needs('linux'), () => {
   let authority: Authority
   before(async () => {
     authority = await Authority.create()

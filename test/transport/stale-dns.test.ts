@@ -3,11 +3,12 @@ import { afterEach, describe, it } from 'node:test'
 import { AddressHints } from '../../src/rpc/address-hints.ts'
 import { closeAll } from '../rpc/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
+import { needs } from '../support/needs.ts'
 import { NamedPeers, until, type NamedNode } from './named-peers.ts'
 
 const [HOME, OLD, NEW, GATEWAY] = ['127.0.0.1', '127.0.0.2', '127.0.0.3', '127.0.0.4']
 
-describe('a peer that restarts at a new IP address', { skip: process.platform !== 'linux' }, () => {
+describe('a peer that restarts at a new IP address', needs('linux'), () => {
   afterEach(closeAll)
 
   const connected = (node: NamedNode, id: string): Promise<void> =>

@@ -3,16 +3,16 @@ import { describe, it } from 'node:test'
 import { injected, injectionObstacle, type InjectedError } from '../../cluster/support/injection.ts'
 import { Writer } from '../../cluster/support/writer.ts'
 import { TestCluster, type ProcessOptions, type TestNode } from '../../support/cluster.ts'
+import { needs } from '../../support/needs.ts'
 
 /** Makes every sync on a node fail with `error`, starting with the `nth`. */
 function failingSync(error: InjectedError, nth: number): ProcessOptions {
   return injected({ call: 'fdatasync', error, nth })
 }
 
-const skip = injectionObstacle() ?? false
-if (skip !== false) process.stderr.write(`# injected disk faults: ${skip}\n`)
+const STRACE = { what: 'strace, and permission to trace', isMet: injectionObstacle() === undefined }
 
-describe('a failing disk', { skip }, () => {
+describe('a failing disk', needs(STRACE), () => {
   it('EIO on a follower: it exits immediately with 5 and logs why, the others continue, and it restarts cleanly', async () => {
     await using cluster = await TestCluster.start()
     const leader = await cluster.leader()

@@ -4,14 +4,15 @@ import { fileURLToPath } from 'node:url'
 import type { AppendInput, AppendOutput } from '../../../src/tools/check/models/append.ts'
 import type { RegisterInput, RegisterOutput } from '../../../src/tools/check/models/register.ts'
 import type { Operation } from '../../../src/tools/check/types.ts'
+import { type Condition } from '../../support/needs.ts'
 
 const SHARED = process.env.BALSA_SHARED ?? fileURLToPath(new URL('../../../../shared', import.meta.url))
 const DIR = join(SHARED, 'data', 'linearizability')
 
-/** Why the tests on recorded histories cannot run, or false. */
-export const absent: string | false = existsSync(DIR)
-  ? false
-  : `there are no recorded histories in ${DIR}: CONTRIBUTING.md says how to get them`
+export const HISTORIES: Condition = {
+  what: `the histories in ${DIR} (CONTRIBUTING.md says how to get them)`,
+  isMet: existsSync(DIR),
+}
 
 /** The names of the histories in a directory. */
 export function recorded(dir: string, suffix: string): string[] {

@@ -24,6 +24,7 @@ import { UnavailableError } from '../../../src/common/errors.ts'
 import { clusterMethods } from '../../../src/wire/proto.ts'
 import type { BackupResponse } from '../../../src/wire/admin/cluster.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import { needs, program } from '../../support/needs.ts'
 import { smallCopy } from '../../support/small-backup.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
@@ -131,7 +132,7 @@ describe('a backup file', () => {
     await assertComplete(join(dir, 'real'), 'n1')
   })
 
-  it('may be a pipe, or standard output given by path', async () => {
+  it('may be a pipe, or standard output given by path', needs('posix', program('mkfifo')), async () => {
     const pipe = join(dir, 'pipe')
     execFileSync('mkfifo', [pipe])
     const { world, send } = await sender('n1')

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { execFileSync, spawnSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -12,6 +12,7 @@ import type { ClusterStatus } from '../../../src/client/admin/status.ts'
 import { AGE } from '../../../src/backup/encryption.ts'
 import { FORMAT_VERSION } from '../../../src/storage/identity.ts'
 import { recorded } from '../../recorded/recording.ts'
+import { needs, program } from '../../support/needs.ts'
 import { smallCopy } from '../../support/small-backup.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { zipOf } from '../../support/zip.ts'
@@ -244,9 +245,7 @@ describe('balsa archive start --encrypt-to', () => {
   })
 })
 
-const skip = spawnSync('age', ['--version']).error !== undefined && 'the age program is not installed'
-
-describe('the age program', { skip }, () => {
+describe('the age program', needs(program('age')), () => {
   it("decrypts Balsa's backup with Balsa's key", async () => {
     const { bytes } = await backUp(['-', '--encrypt-to', key.recipient])
     const stdin = execFileSync('age', ['--decrypt', '--identity', key.file], { input: bytes })

@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { FORMAT_VERSION } from '../../../src/storage/identity.ts'
 import { recorded, unpackDirectory } from '../../recorded/recording.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
+import { needs } from '../../support/needs.ts'
 import { isInstalled, run } from '../../support/programs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa, balsaIn, balsaOk, realWorld } from '../support/balsa.ts'
@@ -56,7 +57,7 @@ function backupFile(): string {
 
 const oneNode = (data: string) => ['--node', 'n1', '--members', 'n1', '--cluster-name', 'new', '--data', data]
 
-describe('recovery commands run as root', { skip: !isRoot && 'needs root' }, () => {
+describe('recovery commands run as root', needs('root'), () => {
   for (const command of ['recover', 'recover --force-new-cluster --yes', 'backup -']) {
     it(`keep the owner: ${command}`, async () => {
       const { link, real } = stateDirectory()
@@ -136,7 +137,7 @@ describe('balsa recover --set-aside', () => {
 
   it(
     'empties a mount point for a new node or a restore',
-    { skip: !canMount && 'needs unshare' },
+    needs({ what: 'unshare, and permission to mount', isMet: canMount }),
     async () => {
       const [volume, mountPoint] = [temporaryDirectory(), temporaryDirectory()]
       const setAside = () => {

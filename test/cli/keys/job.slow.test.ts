@@ -1,20 +1,18 @@
 import assert from 'node:assert/strict'
-import { execFileSync, spawnSync } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { chmodSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { Job } from '../../../src/cli/job.ts'
+import { needs, program } from '../../support/needs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { fakeWorld } from '../support/fake-context.ts'
-
-const canSwitchUser = process.getuid?.() === 0 && spawnSync('su', ['--version']).status === 0
-const skip = canSwitchUser ? false : 'only root can run a command as another user'
 
 describe('terminating a job', () => {
   it(
     'does not leave `su` stopped, although it stops itself when its child is stopped',
-    { skip },
+    needs('linux', 'root', program('su')),
     async () => {
       const folder = temporaryDirectory()
       chmodSync(folder, 0o711)

@@ -9,6 +9,7 @@ import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { CLI } from '../../support/cluster.ts'
 import { LiveCluster } from '../../support/live-cluster.ts'
+import { needs } from '../../support/needs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa, balsaIn, realWorld } from '../support/balsa.ts'
 
@@ -78,12 +79,12 @@ describe('balsa lock and balsa elect', () => {
     { command: 'lock', signal: 'SIGTERM', script: 'sh worker; echo done' },
     { command: 'elect', signal: 'SIGHUP', script: 'sh worker & wait' },
     // The worker's parent has exited. Only Linux can trace where it came from.
-    { command: 'lock', signal: 'SIGINT', script: '(sh worker &); sleep 60', on: 'linux' },
+    { command: 'lock', signal: 'SIGINT', script: '(sh worker &); sleep 60', on: 'linux' as const },
   ]
-  for (const { command, signal, script, on = process.platform } of cases) {
+  for (const { command, signal, script, on } of cases) {
     it(
       `terminate all child processes on ${signal}, before the next holder starts`,
-      { skip: on !== process.platform },
+      needs(on ?? 'posix'),
       async () => {
         const world = realWorld()
         const first = balsaIn(world, command, 'job', ...to, ...inShell(script))
@@ -98,17 +99,13 @@ describe('balsa lock and balsa elect', () => {
     )
   }
 
-  it(
-    'terminate processes left behind by a killed command',
-    { skip: process.platform !== 'linux' },
-    async () => {
-      const running = balsa('lock', 'job', ...to, ...inShell('sh worker & read go <go; kill -KILL $$'))
-      await ready()
-      await writeFile(join(dir, 'go'), '\n')
-      assert.equal((await running).exitCode, 128 + 9)
-      assert.equal(await logged(), 'worker\n')
-    },
-  )
+  it('terminate processes left behind by a killed command', needs('linux'), async () => {
+    const running = balsa('lock', 'job', ...to, ...inShell('sh worker & read go <go; kill -KILL $$'))
+    await ready()
+    await writeFile(join(dir, 'go'), '\n')
+    assert.equal((await running).exitCode, 128 + 9)
+    assert.equal(await logged(), 'worker\n')
+  })
 
   it('leave child processes running if the command exits on its own', async () => {
     const running = balsa('lock', 'job', ...to, ...inShell('sh worker & exit 4'))

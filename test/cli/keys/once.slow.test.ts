@@ -18,6 +18,7 @@ import {
   type Watch,
 } from '../../../src/index.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
+import { needs } from '../../support/needs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { balsaIn, realWorld } from '../support/balsa.ts'
@@ -124,7 +125,7 @@ describe('balsa once', () => {
     })
   }
 
-  it('counts a signal that reaches the command first', { skip: process.platform !== 'linux' }, async () => {
+  it('counts a signal that reaches the command first', needs('linux'), async () => {
     const world = newWorld()
     const { ended, pid } = await startPolite(world, 'once', 'late')
     process.kill(pid, 'SIGTERM')

@@ -9,6 +9,7 @@ import { after, before, describe, it } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CLI } from '../../support/cluster.ts'
 import { type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
+import { needs, program } from '../../support/needs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { balsa, balsaOk } from '../support/balsa.ts'
@@ -52,10 +53,6 @@ const SCRIPTS = {
   killed: 'kill -USR2 $$',
 }
 
-function missing(program: string): string | false {
-  return spawnSync(program, ['--version']).error !== undefined && `${program} is not installed`
-}
-
 /** A process that is gone counts as a zombie. */
 function stateOf(pid: number): string {
   try {
@@ -68,9 +65,7 @@ function stateOf(pid: number): string {
 const allIn = (state: string, pids: readonly number[]): Promise<boolean> =>
   until(`state ${state}`, () => pids.every((pid) => stateOf(pid) === state))
 
-const skip = process.platform === 'linux' ? missing('perl') || missing('bash') : 'needs /proc'
-
-describe('a wrapped command', { skip }, () => {
+describe('a wrapped command', needs('linux', program('perl'), program('bash')), () => {
   let node: LiveNode
   before(async () => {
     process.chdir(temporaryDirectory())
@@ -124,7 +119,7 @@ describe('a wrapped command', { skip }, () => {
 
   for (const wrapper of [...REFERENCES, ...WRAPPERS]) {
     const isReference = REFERENCES.includes(wrapper)
-    describe(`under ${wrapper}`, { skip: isReference && missing(wrapper) }, () => {
+    describe(`under ${wrapper}`, isReference ? needs(program(wrapper)) : {}, () => {
       it('inherits what it would without a wrapper', async () => {
         const probe = (line: string) =>
           start(
@@ -135,7 +130,7 @@ describe('a wrapped command', { skip }, () => {
         assert.deepEqual([text, code], [(await probe('./probe')).text, 7])
       })
 
-      it('has the terminal', { skip: missing('script') }, async () => {
+      it('has the terminal', needs(program('script')), async () => {
         const { text } = await start(`script -qc "${lineOf(wrapper, './terminal')}" /dev/null`).ended
         assert.match(text, wrapper === 'watch' ? /^12tty/ : /^012tty/)
       })

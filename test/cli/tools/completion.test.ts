@@ -4,6 +4,7 @@ import { after, before, describe, it } from 'node:test'
 import { splitWords } from '../../../src/cli/input/shell-words.ts'
 import { BalsaClient, UnavailableError } from '../../../src/index.ts'
 import { LiveCluster } from '../../support/live-cluster.ts'
+import { needs } from '../../support/needs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa, balsaIn } from '../support/balsa.ts'
 import { fakeWorld } from '../support/fake-context.ts'
@@ -67,19 +68,26 @@ describe('balsa completion', () => {
     assert.deepEqual([keys.length, keys.at(-1)], [501, 'many/z'])
   })
 
-  it("quotes an unusual key as one literal word, in a POSIX shell and in Balsa's", async () => {
-    for (const [start, end] of [
-      ['od', ''],
-      ['odd\\', ''],
-      ['"od', '"'],
-      ["'od", "'"],
-    ]) {
-      const [rest] = await complete(`get ${start}`, 'bash')
-      const word = `${start}${rest}${end}`
-      assert.equal(execFileSync('sh', ['-c', `printf '<%s>' ${word}`], { encoding: 'utf8' }), `<${ODD_KEY}>`)
-      assert.deepEqual(splitWords(word), [ODD_KEY])
-    }
-  })
+  it(
+    "quotes an unusual key as one literal word, in a POSIX shell and in Balsa's",
+    needs('posix'),
+    async () => {
+      for (const [start, end] of [
+        ['od', ''],
+        ['odd\\', ''],
+        ['"od', '"'],
+        ["'od", "'"],
+      ]) {
+        const [rest] = await complete(`get ${start}`, 'bash')
+        const word = `${start}${rest}${end}`
+        assert.equal(
+          execFileSync('sh', ['-c', `printf '<%s>' ${word}`], { encoding: 'utf8' }),
+          `<${ODD_KEY}>`,
+        )
+        assert.deepEqual(splitWords(word), [ODD_KEY])
+      }
+    },
+  )
 
   it('waits half a second for the cluster, and prints nothing if it does not respond', async () => {
     const list = () => {

@@ -5,8 +5,6 @@ import { parseAllDocuments } from 'yaml'
 import type { Manifest } from './manifests.ts'
 
 const CHART = fileURLToPath(new URL('../../../deploy/helm/balsa', import.meta.url))
-export const skip =
-  spawnSync('helm', ['version']).status !== 0 && 'helm is not on the PATH, so the chart is untested'
 
 export function render(values: object = {}, ...flags: string[]): Manifest[] {
   const args = ['template', 'balsa', CHART, '-n', 'prod', '-f', '-', ...flags]

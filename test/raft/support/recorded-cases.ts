@@ -1,5 +1,6 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { type Condition } from '../../support/needs.ts'
 
 const SHARED = process.env['BALSA_SHARED'] ?? join(import.meta.dirname, '../../../../shared')
 
@@ -10,8 +11,7 @@ export interface RecordedCase {
 
 /** Third-party test cases (etcd's testdata). Each is an input, a line of `----`, and the expected output. */
 export interface RecordedCases {
-  /** The reason to skip them, or false if they are available. */
-  readonly skip: string | false
+  readonly data: Condition
   /** The cases in each file, by file name. */
   readonly files: ReadonlyMap<string, readonly RecordedCase[]>
 }
@@ -19,14 +19,12 @@ export interface RecordedCases {
 /** Reads a directory of recorded cases. */
 export function recordedCases(name: string): RecordedCases {
   const folder = join(SHARED, 'data', name)
-  if (!existsSync(folder)) {
-    return {
-      skip: `the cases are not here: ${folder} (CONTRIBUTING.md says how to get them)`,
-      files: new Map(),
-    }
+  const data = {
+    what: `the cases in ${folder} (CONTRIBUTING.md says how to get them)`,
+    isMet: existsSync(folder),
   }
-  const files = readdirSync(folder).sort()
-  return { skip: false, files: new Map(files.map((file) => [file, read(join(folder, file))])) }
+  const files = data.isMet ? readdirSync(folder).sort() : []
+  return { data, files: new Map(files.map((file) => [file, read(join(folder, file))])) }
 }
 
 function read(path: string): RecordedCase[] {
