@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { requireNone } from '../../bench/failed-run.ts'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const ROOT = join(import.meta.dirname, '..', '..')
@@ -25,7 +26,7 @@ function run(program: string, end: 'signal' | 'stop') {
   return spawnSync(process.execPath, [...RUN_TYPESCRIPT, file], { encoding: 'utf8' })
 }
 
-describe('a benchmark', () => {
+describe('a benchmark', needs('posix'), () => {
   it('fails without figures if a node dies', () => {
     const { status, stdout, stderr } = run('bench/main.ts', 'signal')
     assert.match(stderr, /The run failed: n1 exited with SIGKILL/)

@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { FaultsError, LocalTarget } from '../../src/tools/chaos/index.ts'
 import type { StatusResponse } from '../../src/wire/admin/cluster.ts'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 /** A fake relay that records requests and responds slowly enough for the next request to overlap. */
@@ -48,7 +49,7 @@ async function cluster(control?: string, pid = process.pid): Promise<string> {
 /** The status response of a node with the expected identity. */
 const status = (address: string) => Promise.resolve({ id: address, pid: process.pid } as StatusResponse)
 
-describe('local cluster processes as a target', () => {
+describe('local cluster processes as a target', needs('posix'), () => {
   it('keeps every link fault when several are requested concurrently', async () => {
     await using fake = await relay()
     const dir = await cluster(fake.control)

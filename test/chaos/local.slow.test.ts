@@ -10,6 +10,7 @@ import { BalsaClient } from '../../src/client/client.ts'
 import { type ChaosResult, type ChaosTarget, LocalTarget } from '../../src/tools/chaos/index.ts'
 import { checkEvents, parseHistory } from '../../src/tools/check/index.ts'
 import { fakeWorld } from '../cli/support/fake-context.ts'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
@@ -39,7 +40,7 @@ const SCENARIO = {
   ],
 }
 
-describe('balsa chaos on local processes', () => {
+describe('balsa chaos on local processes', needs('posix'), () => {
   let dir: string
   let cluster: ChildProcess
   let said = ''

@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsaIn, realWorld } from './support/balsa.ts'
 import { clusterFile } from './support/local-cluster.ts'
@@ -128,7 +129,7 @@ describe('the command line on a real node', () => {
 })
 
 describe('balsa cluster start with real nodes', () => {
-  it('survives a kill, sees the node return, and resumes its data', () =>
+  it('survives a kill, sees the node return, and resumes its data', needs('posix'), () =>
     withDirectory(async (dir, started) => {
       const data = join(dir, 'cluster')
       const start = () => {
@@ -164,5 +165,6 @@ describe('balsa cluster start with real nodes', () => {
       const kept = await balsa(['get', 'greeting', '--endpoints', endpoints(), '--timeout', '20s'])
       assert.equal(kept.text, 'again\n')
       assert.equal(await resumed.stop(), 0)
-    }))
+    }),
+  )
 })

@@ -4,6 +4,7 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { BalsaClient } from '../../src/index.ts'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
@@ -31,7 +32,7 @@ async function signalNode(nodeOptions: string): Promise<string> {
   return (await errors).join('')
 }
 
-describe('SIGUSR1', () => {
+describe('SIGUSR1', needs('posix'), () => {
   it('neither stops a node nor opens its debugger', async () => assert.equal(await signalNode(''), ''))
 
   it('opens the debugger if the operator has chosen a port for it', async () =>

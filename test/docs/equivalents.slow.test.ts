@@ -8,6 +8,7 @@ import { runInThisContext } from 'node:vm'
 import { fileURLToPath } from 'node:url'
 import { BalsaClient, type Change } from '../../src/index.ts'
 import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
@@ -155,7 +156,7 @@ function toJson(result: unknown): string {
   })
 }
 
-describe('docs/equivalents.md', () => {
+describe('docs/equivalents.md', needs('posix'), () => {
   it('has an expected effect for every row', () => {
     assert.deepEqual(
       ROWS.map(({ name }) => name),

@@ -4,7 +4,7 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { devNull } from 'node:os'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
-import { findChange } from '../../scripts/checks/change.mjs'
+import { filesOf, findChange } from '../../scripts/checks/change.mjs'
 import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
@@ -42,6 +42,17 @@ function changeOf(root: string, options: Parameters<typeof findChange>[1] = {}):
   const { isKnown, files } = findChange(root, options)
   return [isKnown ? 'known' : 'unknown', files]
 }
+
+it('lists the same files with and without git', needs('git'), () => {
+  const root = temporaryDirectory()
+  write(root, '.gitignore', '# Output\n/release/\n*.log\n.build-*/\n')
+  write(root, 'go/.gitignore', '/bin/\n')
+  for (const file of ['release/a', 'go/release/a', 'go/a.log', 'catalog', '.build-1/a', 'go/bin/a', 'bin/a'])
+    write(root, file)
+  const without = filesOf(root)
+  git(root, 'init')
+  assert.deepEqual(without, filesOf(root))
+})
 
 describe('the current change', needs('git'), () => {
   it("has every kind of changed file, but not the upstream's or ignored ones", () => {

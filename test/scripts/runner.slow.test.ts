@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const RUNNER = new URL('../../scripts/test.mjs', import.meta.url).href
@@ -125,7 +126,7 @@ describe('the test runner', { concurrency: 2 }, () => {
     assert.match(lines.join('\n'), /timed out after 1 s/)
   })
 
-  it('kills the processes that a file leaves behind', async () => {
+  it('kills the processes that a file leaves behind', needs('posix'), async () => {
     // The child inherits the output, so the runner would wait for it until the timeout.
     const leaves = "it('a', () => void spawn('sleep', ['1000'], { stdio: 'inherit' }).unref())"
     const { last } = await run({ 'test/a.test.ts': `import { spawn } from 'node:child_process'\n${leaves}` })

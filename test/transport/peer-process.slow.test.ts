@@ -10,6 +10,7 @@ import { fileURLToPath } from 'node:url'
 import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
 import { grpcLab, type GrpcLab } from '../conformance/transport-grpc-lab.ts'
 import { heartbeat } from '../conformance/transport-lab.ts'
+import { needs } from '../support/needs.ts'
 
 const SCRIPT = fileURLToPath(new URL('peer-process.ts', import.meta.url))
 
@@ -45,7 +46,7 @@ describe('the gRPC transport between processes', () => {
     return { child, lines }
   }
 
-  it('reconnects to a process that was killed, and to one that was paused', async () => {
+  it('reconnects to a process that was killed, and to one that was paused', needs('posix'), async () => {
     const n1 = await lab.start('n1')
     const first = await spawnPeer('n2', ['n1', lab.front('n1').address])
     await lab.until('they are connected', () => n1.heard.isConnected('n2'))
@@ -74,7 +75,7 @@ describe('the gRPC transport between processes', () => {
     )
   })
 
-  it('stays connected if a process is paused for less than the timeout', async () => {
+  it('stays connected if a process is paused for less than the timeout', needs('posix'), async () => {
     const electionMs = 10_000
     const n1 = await lab.start('n1', { electionMs })
     const n2 = await spawnPeer('n2', ['n1', lab.front('n1').address], electionMs)

@@ -15,6 +15,7 @@ import type { S3Options } from '../../../src/backup/archive/stores/s3-bucket.ts'
 import { partBytes } from '../../../src/backup/archive/stores/s3-store.ts'
 import { listAll } from '../../../src/backup/archive/stores/s3-listing.ts'
 import { systemClock, type Clock } from '../../../src/common/clock.ts'
+import { needs } from '../../support/needs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { STORE_CONTRACT } from './store-contract.ts'
 
@@ -39,30 +40,34 @@ describe('a directory as an object store', () => {
   for (const [name, check] of Object.entries(STORE_CONTRACT))
     it(name, async () => check(await openStore(join(temporaryDirectory(), 'new'))))
 
-  it('does not exhaust the thread pool while it hangs, however often it is opened', async () => {
-    const folder = temporaryDirectory()
-    // Opening a pipe without a writer blocks a thread, like a hung network share.
-    execFileSync('mkfifo', [join(folder, 'pipe')])
-    const stuck = (await openStore(folder)).get('pipe')[Symbol.asyncIterator]()
-    const first = stuck.next()
-    for (let term = 0; term < 8; term++) {
-      const deposed = new AbortController()
-      const read = buffer((await openStore(folder, { signal: deposed.signal })).get('pipe'))
-      deposed.abort()
-      await assert.rejects(read, { name: 'AbortError' })
-    }
-    const later = (await openStore(folder)).directories()
-    await (await openStore(temporaryDirectory())).put('elsewhere', [])
+  it(
+    'does not exhaust the thread pool while it hangs, however often it is opened',
+    needs('posix'),
+    async () => {
+      const folder = temporaryDirectory()
+      // Opening a pipe without a writer blocks a thread, like a hung network share.
+      execFileSync('mkfifo', [join(folder, 'pipe')])
+      const stuck = (await openStore(folder)).get('pipe')[Symbol.asyncIterator]()
+      const first = stuck.next()
+      for (let term = 0; term < 8; term++) {
+        const deposed = new AbortController()
+        const read = buffer((await openStore(folder, { signal: deposed.signal })).get('pipe'))
+        deposed.abort()
+        await assert.rejects(read, { name: 'AbortError' })
+      }
+      const later = (await openStore(folder)).directories()
+      await (await openStore(temporaryDirectory())).put('elsewhere', [])
 
-    const writer = openSync(join(folder, 'pipe'), 'r+')
-    writeFileSync(writer, 'back')
-    assert.deepEqual((await first).value, Buffer.from('back'))
-    assert.deepEqual(await later, [])
-    closeSync(writer)
-    await stuck.return?.()
-  })
+      const writer = openSync(join(folder, 'pipe'), 'r+')
+      writeFileSync(writer, 'back')
+      assert.deepEqual((await first).value, Buffer.from('back'))
+      assert.deepEqual(await later, [])
+      closeSync(writer)
+      await stuck.return?.()
+    },
+  )
 
-  it('is private, and removes old leftovers from a crash', async () => {
+  it('is private, and removes old leftovers from a crash', needs('posix'), async () => {
     const store = await openStore(temporaryDirectory())
     await store.put('a/b', [])
     assert.deepEqual(

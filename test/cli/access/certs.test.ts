@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { connect, createServer, type TLSSocket } from 'node:tls'
 import type { CertificateFiles } from '../../../src/cli/certs/certificate-directory.ts'
+import { needs } from '../../support/needs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { fakeWorld } from '../support/fake-context.ts'
 
@@ -79,7 +80,7 @@ describe('balsa certs', () => {
     assert.match(await handshake(n2, foreign), /^(UNABLE_TO_|SELF_SIGNED)/)
   })
 
-  it('makes keys readable only by their owner, and changes no existing file', async () => {
+  it('makes keys readable only by their owner, and changes no existing file', needs('posix'), async () => {
     const certs = new Certs()
     await certs.make('init')
     const names = readdirSync(certs.dir)

@@ -64,7 +64,7 @@ async function assertComplete(file: string, nodeId: string): Promise<void> {
 }
 
 describe('a backup file', () => {
-  it('is readable only by its owner and by the group of the file it replaces', async () => {
+  it('is readable only by its owner and by the group of the file it replaces', needs('posix'), async () => {
     const file = join(dir, 'nightly')
     const write = async (...more: string[]): Promise<number> => {
       const { world, send } = await sender('n1')
@@ -123,7 +123,7 @@ describe('a backup file', () => {
     )
   })
 
-  it('replaces the target of a symlink, not the link', async () => {
+  it('replaces the target of a symlink, not the link', needs('posix'), async () => {
     await writeFile(join(dir, 'real'), 'old')
     await symlink('real', join(dir, 'latest'))
     const { world, send } = await sender('n1')
@@ -168,27 +168,31 @@ describe('a restore directory', () => {
     return join(dir, 'backup')
   }
 
-  it('is filled in place if it already exists, like a mount point, or is a symlink', async () => {
-    const file = await backupFile()
-    const there = join(dir, 'mount')
-    await mkdir(join(there, 'lost+found'), { recursive: true })
-    await symlink('mount', join(dir, 'link'))
-    await symlink('new', join(dir, 'to-nowhere'))
-    const { ino } = await stat(there)
-    for (const name of ['link', 'to-nowhere']) {
-      const world = fakeWorld()
-      assert.equal(await world.run('restore', file, '--dir', join(dir, name)), 0, world.stderr.text)
-      assert.ok((await lstat(join(dir, name))).isSymbolicLink())
-      const nodes = clusterFile(join(dir, name)).map(({ dataDir }) => dataDir)
-      assert.deepEqual(
-        nodes,
-        ['n1', 'n2', 'n3'].map((id) => join(dir, name, id)),
-      )
-    }
-    assert.equal((await stat(there)).ino, ino, 'no other directory took its place')
-    assert.deepEqual((await readdir(there)).sort(), ['cluster.json', 'lost+found', 'n1', 'n2', 'n3'])
-    assert.deepEqual((await readdir(dir)).sort(), ['backup', 'link', 'mount', 'new', 'to-nowhere'])
-  })
+  it(
+    'is filled in place if it already exists, like a mount point, or is a symlink',
+    needs('posix'),
+    async () => {
+      const file = await backupFile()
+      const there = join(dir, 'mount')
+      await mkdir(join(there, 'lost+found'), { recursive: true })
+      await symlink('mount', join(dir, 'link'))
+      await symlink('new', join(dir, 'to-nowhere'))
+      const { ino } = await stat(there)
+      for (const name of ['link', 'to-nowhere']) {
+        const world = fakeWorld()
+        assert.equal(await world.run('restore', file, '--dir', join(dir, name)), 0, world.stderr.text)
+        assert.ok((await lstat(join(dir, name))).isSymbolicLink())
+        const nodes = clusterFile(join(dir, name)).map(({ dataDir }) => dataDir)
+        assert.deepEqual(
+          nodes,
+          ['n1', 'n2', 'n3'].map((id) => join(dir, name, id)),
+        )
+      }
+      assert.equal((await stat(there)).ino, ino, 'no other directory took its place')
+      assert.deepEqual((await readdir(there)).sort(), ['cluster.json', 'lost+found', 'n1', 'n2', 'n3'])
+      assert.deepEqual((await readdir(dir)).sort(), ['backup', 'link', 'mount', 'new', 'to-nowhere'])
+    },
+  )
 
   it('is locked while being filled, and left unchanged if a signal interrupts the restore', async () => {
     const file = await backupFile()

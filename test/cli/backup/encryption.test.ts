@@ -63,11 +63,15 @@ async function assertReads(content: Uint8Array, flags: string[], expected: numbe
 }
 
 describe('balsa keygen', () => {
-  it('writes a private file, never overwrites it, and prints its public key again', async () => {
-    assert.equal(statSync(key.file).mode & 0o777, 0o600)
-    assert.equal((await balsa('keygen', key.file)).exitCode, 2)
-    assert.equal((await balsa('keygen', '--public', key.file)).text, `${key.recipient}\n`)
-  })
+  it(
+    'writes a private file, never overwrites it, and prints its public key again',
+    needs('posix'),
+    async () => {
+      assert.equal(statSync(key.file).mode & 0o777, 0o600)
+      assert.equal((await balsa('keygen', key.file)).exitCode, 2)
+      assert.equal((await balsa('keygen', '--public', key.file)).text, `${key.recipient}\n`)
+    },
+  )
 })
 
 describe('balsa backup --encrypt-to', () => {

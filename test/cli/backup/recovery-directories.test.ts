@@ -123,7 +123,7 @@ describe('balsa recover --set-aside', () => {
     assert.deepEqual(fs.readdirSync(directory), ['log'])
   })
 
-  it('renames the target of a symlink, and leaves a matching empty directory', async () => {
+  it('renames the target of a symlink, and leaves a matching empty directory', needs('posix'), async () => {
     const { link, real } = stateDirectory()
     fs.rmSync(join(real, 'mark'))
     const [names, { mode }] = [fs.readdirSync(real), fs.statSync(real)]

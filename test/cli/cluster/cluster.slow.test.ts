@@ -11,6 +11,7 @@ import { layoutCluster } from '../../../src/cli/cluster/layout.ts'
 import { lastError, startupProgress } from '../../../src/cli/cluster/log-tail.ts'
 import { Supervisor } from '../../../src/cli/cluster/supervisor.ts'
 import { quote } from '../../../src/cli/input/shell-words.ts'
+import { needs } from '../../support/needs.ts'
 import { reservePorts } from '../../support/ports.ts'
 import {
   clusterFile,
@@ -64,7 +65,7 @@ describe('balsa cluster start', () => {
       assert.equal(world.open, 0)
     }))
 
-  it("reports a node's exit, its last error and how to restart it, and then its return", () =>
+  it("reports a node's exit, its last error and how to restart it, and then its return", needs('posix'), () =>
     withLocalWorld(async (local) => {
       const { world } = local.start()
       await world.stdout.waitFor(ready)
@@ -97,9 +98,10 @@ describe('balsa cluster start', () => {
         byHand.kill('SIGKILL')
         await once(byHand, 'exit')
       }
-    }))
+    }),
+  )
 
-  it('tracks a node that is repeatedly restarted by hand, even after its own exit', () =>
+  it('tracks a node that is repeatedly restarted by hand, even after its own exit', needs('posix'), () =>
     withLocalWorld(async (local) => {
       const { world, exit } = local.start()
       await world.stdout.waitFor(ready)
@@ -151,7 +153,8 @@ describe('balsa cluster start', () => {
       } finally {
         for (const child of byHand) child.kill('SIGKILL')
       }
-    }))
+    }),
+  )
 
   it('continues if one node cannot start', () =>
     withLocalWorld(async (local) => {

@@ -20,7 +20,7 @@ echo $$ >ready
 while :; do sleep 0.01; done
 `
 
-describe('balsa lock and balsa elect', () => {
+describe('balsa lock and balsa elect', needs('posix'), () => {
   let dir: string
   let cluster: LiveCluster
   let to: string[]

@@ -44,7 +44,7 @@ async function startPolite(world: FakeWorld, ...args: string[]) {
   }
 }
 
-describe('balsa once', () => {
+describe('balsa once', needs('posix'), () => {
   let node: LiveNode
   let client: BalsaClient
   before(async () => {

@@ -8,6 +8,7 @@ import { UsageError } from '../../../src/cli/failure.ts'
 import { historyFile, loadHistory, saveHistory } from '../../../src/cli/commands/tools/shell.ts'
 import { splitWords } from '../../../src/cli/input/shell-words.ts'
 import { LiveCluster } from '../../support/live-cluster.ts'
+import { needs } from '../../support/needs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { realWorld } from '../support/balsa.ts'
@@ -203,14 +204,18 @@ describe('the shell history', () => {
     assert.deepEqual(loadHistory(path), ['user grant ada root'])
   })
 
-  it('is stored oldest first, readable only by its owner, and loaded newest first', async () => {
-    const home = temporaryDirectory()
-    const path = historyFile({ XDG_STATE_HOME: join(home, 'state') })!
-    assert.deepEqual(loadHistory(path), [])
-    saveHistory(path, ['get b', 'get a'])
-    assert.equal(await readFile(path, 'utf8'), 'get a\nget b\n')
-    assert.equal((await stat(path)).mode & 0o777, 0o600)
-    assert.deepEqual(loadHistory(path), ['get b', 'get a'])
-    assert.equal(historyFile({ HOME: home }), join(home, '.balsa_history'))
-  })
+  it(
+    'is stored oldest first, readable only by its owner, and loaded newest first',
+    needs('posix'),
+    async () => {
+      const home = temporaryDirectory()
+      const path = historyFile({ XDG_STATE_HOME: join(home, 'state') })!
+      assert.deepEqual(loadHistory(path), [])
+      saveHistory(path, ['get b', 'get a'])
+      assert.equal(await readFile(path, 'utf8'), 'get a\nget b\n')
+      assert.equal((await stat(path)).mode & 0o777, 0o600)
+      assert.deepEqual(loadHistory(path), ['get b', 'get a'])
+      assert.equal(historyFile({ HOME: home }), join(home, '.balsa_history'))
+    },
+  )
 })

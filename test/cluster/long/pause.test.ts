@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { TestCluster } from '../../support/cluster.ts'
+import { needs } from '../../support/needs.ts'
 import { callUnary } from '../support/unary.ts'
 
-describe('SIGSTOP', () => {
+describe('SIGSTOP', needs('posix'), () => {
   it('of a follower does not slow puts', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()

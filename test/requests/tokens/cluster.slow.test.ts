@@ -14,6 +14,7 @@ import { unaryCall } from '../../../src/client/network/unary-call.ts'
 import { balsa } from '../../cli/support/balsa.ts'
 import { forgedToken } from '../../support/forged-token.ts'
 import { allFeatures, LiveCluster, startLiveNode } from '../../support/live-cluster.ts'
+import { needs } from '../../support/needs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { NodeDisk } from '../../../src/storage/node-disk.ts'
@@ -177,7 +178,7 @@ describe('a backup, an archive, or a cluster restored from them', () => {
 })
 
 describe("a node's key", () => {
-  it('survives a restart, and is replaced after damage or a forced recovery', async () => {
+  it('survives a restart, and is replaced after damage or a forced recovery', needs('posix'), async () => {
     const data = temporaryDirectory()
     await using first = await startLiveNode({ data })
     await enable(first)
