@@ -24,7 +24,7 @@ export const LAYERS = {
   replica: ['coordination', 'transport', 'storage', 'config', 'watch', 'health', ...CORE],
   requests: ['transport', 'rpc', ...REPLICA],
   backup: ['outbound', 'replica', 'storage', ...CORE],
-  telemetry: ['requests', 'transport', 'rpc', ...REPLICA],
+  telemetry: ['outbound', 'requests', 'transport', 'rpc', ...REPLICA],
   api: ['storage', 'transport', ...API],
   console: ['api', 'storage', 'transport', ...API],
   standby: ['client', 'api', 'storage', 'rpc', ...REPLICA],

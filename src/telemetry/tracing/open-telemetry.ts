@@ -18,6 +18,7 @@ import {
 import { hostname } from 'node:os'
 import type { Logger } from 'pino'
 import { waitAtMost, systemClock } from '../../common/clock.ts'
+import { applyNoProxyToGrpcJs } from '../../outbound/proxy.ts'
 import { statusName } from '../../rpc/status.ts'
 import { type Span, type TracedApi, type TracedCaller, type Tracer, unsampledSpan } from '../../rpc/tracer.ts'
 import { throttle } from '../../transport/throttle.ts'
@@ -34,6 +35,9 @@ const EXPORTERS = Object.freeze({
   grpc: () => {
     // The exporter would load this for its first batch, when an upgrade may have removed the files.
     loadPackage('grpc')
+    const { env } = process
+    const endpoint = env.OTEL_EXPORTER_OTLP_TRACES_ENDPOINT?.trim() || env.OTEL_EXPORTER_OTLP_ENDPOINT?.trim()
+    applyNoProxyToGrpcJs(endpoint || 'localhost:4317', env)
     return import('@opentelemetry/exporter-trace-otlp-grpc')
   },
 })
