@@ -1,6 +1,6 @@
 # Three nodes on one machine:
 #   docker compose up -d --build --wait      returns once there is a leader
-#   npx balsa put greeting hello             from the host, through the published ports
+#   balsa put greeting hello                 from the host (see docs/install.md), through the published ports
 #   docker compose exec n1 balsa status      from inside a container
 #   docker compose kill n1                   and watch the cluster survive
 #   docker compose up -d                     starts n1 again, and leaves the others running

@@ -1,6 +1,6 @@
 # Five nodes on one machine, which tolerate two failures. From the project root:
 #   docker compose -f docker/compose.5.yaml up -d --build --wait
-#   npx balsa put greeting hello --endpoints 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
+#   node dist/cli/main.js put greeting hello --endpoints 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
 name: balsa-5
 
 x-node: &node

@@ -1,6 +1,6 @@
 # A separate cluster for fault injection, with its own ports and volumes, and disks that can be filled up.
 #   docker compose -f docker-compose.yaml -f docker/compose.chaos.yaml up -d --build --wait
-#   npx balsa chaos --compose docker-compose.yaml --compose docker/compose.chaos.yaml --project balsa-chaos
+#   node dist/cli/main.js chaos --compose docker-compose.yaml --compose docker/compose.chaos.yaml --project balsa-chaos
 #   docker compose -f docker-compose.yaml -f docker/compose.chaos.yaml down --volumes
 # `!override` requires Compose 2.24 or later.
 name: balsa-chaos

@@ -2,7 +2,7 @@
 #   docker compose -f docker-compose.yaml -f docker/compose.tls.yaml up -d --build --wait
 #   docker compose -f docker-compose.yaml -f docker/compose.tls.yaml exec n1 balsa status          from inside a container
 #   docker compose -f docker-compose.yaml -f docker/compose.tls.yaml cp certs:/certs certs         for clients on the host
-#   npx balsa status --tls-ca certs/ca.crt --tls-cert certs/client-root.crt --tls-key certs/client-root.key
+#   node dist/cli/main.js status --tls-ca certs/ca.crt --tls-cert certs/client-root.crt --tls-key certs/client-root.key
 
 x-tls: &tls
   BALSA_SERVER_TLS_CA: /certs/ca.crt

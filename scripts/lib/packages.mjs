@@ -28,7 +28,7 @@ const CLIENT_PAGES = {
 
 /**
  * Builds the contents of the `balsa` package. npm runs this before packing (for `npm pack` or an install from git),
- * after each `npm ci`, and for `npx balsa` in a clone, which needs no type declarations.
+ * after each `npm ci`, and for `npx` in a clone, which needs no type declarations.
  *
  * @param {string} root the clone
  * @returns {Promise<boolean>} whether it succeeded; errors have already been printed
@@ -127,7 +127,8 @@ async function writeClient(root, dir) {
   const readme = readFileSync(join(root, 'README.md'), 'utf8')
   const [example = ''] = /^```ts\n[^]*?^```\n/m.exec(readme) ?? []
   const index = Object.entries(CLIENT_PAGES).map(([page, title]) => `- [${title}](${page})`)
-  const intro = `${manifest.description} It runs on Node.js, Bun and Deno.`
+  const intro = `${manifest.description} It runs on Node.js, Bun and Deno.
+Install it from its .tgz file: packages named \`balsa\` or \`balsa-client\` on npm are not from this project.`
   writeFileSync(join(dir, 'README.md'), `# balsa-client\n\n${intro}\n\n${example}\n${index.join('\n')}\n`)
 
   mkdirSync(join(dir, 'dist'))

@@ -147,7 +147,7 @@ function hasCommand(root) {
 }
 
 /**
- * Makes `npx balsa` run this clone. npm links only the commands of dependencies, so `npx` would keep its own copy or
+ * Links `balsa` to this clone. npm links only the commands of dependencies, so `npx` would keep its own copy or
  * look for a package of that name in the registry.
  * @param {string} root
  */

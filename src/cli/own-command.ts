@@ -1,12 +1,15 @@
 import { existsSync, realpathSync } from 'node:fs'
-import { basename, delimiter, dirname, join, resolve, sep } from 'node:path'
+import { basename, delimiter, join, sep } from 'node:path'
 import type { CliContext } from './context.ts'
 import { quote } from './input/shell-words.ts'
 
 const NPM_COMMANDS = join('node_modules', '.bin')
 
-/** The shortest command that runs this installation of Balsa from the user's shell, for hints. */
-export function ownCommand({ self, env }: Pick<CliContext, 'self' | 'env'>, cwd = '.'): string {
+/**
+ * The shortest command that runs this installation of Balsa from the user's shell, for hints. It never uses npx, which
+ * would download an unrelated package if the hint were pasted in another directory.
+ */
+export function ownCommand({ self, env }: Pick<CliContext, 'self' | 'env'>): string {
   const program = self.at(-1)!
   // npm adds these directories only while it runs a command.
   const directories = (env.PATH?.split(delimiter) ?? []).filter((each) => !each.endsWith(NPM_COMMANDS))
@@ -17,12 +20,6 @@ export function ownCommand({ self, env }: Pick<CliContext, 'self' | 'env'>, cwd 
     })
   const name = nameOf(program, ['balsa', basename(program)])
   if (name !== undefined || self.length === 1) return quote(name ?? program)
-  if (isFoundByNpx(program, resolve(cwd))) return 'npx balsa'
-  return [nameOf(self[0]) ?? self[0], program].map(quote).join(' ')
-}
-
-/** Anywhere else, npx would download a package of that name. */
-function isFoundByNpx(program: string, directory: string): boolean {
-  if (existsSync(join(directory, NPM_COMMANDS, 'balsa'))) return program.startsWith(directory + sep)
-  return directory !== dirname(directory) && isFoundByNpx(program, dirname(directory))
+  // Backslashes would need quotes, which differ between the shells of Windows.
+  return [nameOf(self[0]) ?? self[0], program.replaceAll(sep, '/')].map(quote).join(' ')
 }

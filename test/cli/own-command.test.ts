@@ -25,24 +25,21 @@ describe('the command in hints', needs('posix'), () => {
   create('global/bin/balsa', global)
   create('clone/node_modules/.bin/balsa', clone)
 
-  for (const [what, self, path, cwd, expected] of [
-    ['the image', [image], 'image', '', 'balsa'],
-    ['the Debian package', [debian], 'usr/bin', '', 'balsa'],
-    ['a package behind another installation', [debian], 'links usr/bin', '', debian],
-    ['a downloaded executable', [executable], 'usr/bin', '', executable],
-    ['an executable on the PATH', [executable], 'downloads', '', 'balsa-x64'],
-    ['a linked executable', [executable], 'links', '', 'balsa'],
-    ['a global install', [node, '--flag', global], 'global/bin', '', 'balsa'],
-    ['a clone under npm', [node, clone], 'clone/node_modules/.bin usr/bin', 'clone/docs', 'npx balsa'],
-    ['a clone from outside', [node, clone], 'bin', '', `node ${clone}`],
-    ['another installation from a clone', [node, global], 'usr/bin', 'clone', `${node} ${global}`],
+  for (const [what, self, path, expected] of [
+    ['the image', [image], 'image', 'balsa'],
+    ['the Debian package', [debian], 'usr/bin', 'balsa'],
+    ['a package behind another installation', [debian], 'links usr/bin', debian],
+    ['a downloaded executable', [executable], 'usr/bin', executable],
+    ['an executable on the PATH', [executable], 'downloads', 'balsa-x64'],
+    ['a linked executable', [executable], 'links', 'balsa'],
+    ['a global install', [node, '--flag', global], 'global/bin', 'balsa'],
+    ['a clone under npm', [node, clone], 'clone/node_modules/.bin usr/bin bin', `node ${clone}`],
+    ['a clone', [node, clone], 'bin', `node ${clone}`],
+    ['a Node.js that is not on the PATH', [node, global], 'usr/bin', `${node} ${global}`],
   ] as const) {
     it(`runs ${what}`, () => {
       const directories = path.split(' ').map((each) => join(root, each))
-      assert.equal(
-        ownCommand({ self, env: { PATH: directories.join(delimiter) } }, join(root, cwd)),
-        expected,
-      )
+      assert.equal(ownCommand({ self, env: { PATH: directories.join(delimiter) } }), expected)
     })
   }
 })

@@ -20,7 +20,7 @@ function codeOf(text: string): string[] {
 
 /** The text after `start` in every command that starts with it. */
 function after(start: string, code: readonly string[]): string[] {
-  const pattern = new RegExp(`(?:^|[\\n;|&(] *|\\$ |npx )${start} ([a-z][\\w:-]*)`, 'g')
+  const pattern = new RegExp(`(?:^|[\\n;|&(] *|\\$ )${start} ([a-z][\\w:-]*)`, 'g')
   return code.flatMap((text) => Array.from(text.matchAll(pattern), ([, name]) => name!))
 }
 
@@ -77,7 +77,7 @@ describe('the commands in the documentation', () => {
 
   it('are found wherever they appear', () => {
     assert.deepEqual(codeOf('Say `balsa a`:\n\n```sh\nbalsa b\n```\n'), ['balsa b\n', 'balsa a'])
-    assert.deepEqual(after('balsa', ['balsa a', 'x | balsa b\n$ balsa c', 'npx balsa d', 'my-balsa e']), [
+    assert.deepEqual(after('balsa', ['balsa a', 'x | balsa b\n$ balsa c', '(balsa d)', 'my-balsa e']), [
       ...['a', 'b', 'c', 'd'],
     ])
   })

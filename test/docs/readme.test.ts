@@ -113,7 +113,5 @@ describe('the README', () => {
     const files = ['balsa-client', 'balsa'].map((name) => `/path/to/clone/packages/${name}-${version}.tgz`)
     for (const page of [README, readFileSync(new URL('../../docs/install.md', import.meta.url), 'utf8')])
       assert.deepEqual(page.match(/(?<=npm install (--save-dev )?)[^-\s]\S*/g), files)
-    // The name `balsa` on npm belongs to another project.
-    assert.doesNotMatch(README, /npx (?!--no-install )/)
   })
 })

@@ -53,7 +53,11 @@ describe('balsa cluster start', () => {
       const text = await world.stdout.waitFor(/Ctrl-C to stop/)
       assert.match(text, ready)
       const endpoints = nodes.map(({ clientAddress }) => clientAddress).join(',')
-      assert.ok(text.includes(`\n  npx balsa put greeting hello --endpoints ${endpoints}\n`), text)
+      assert.equal(
+        /^ {2}.*node.* .*fake-node\.mjs'? put greeting hello --endpoints (.*)$/m.exec(text)?.[1],
+        endpoints,
+        text,
+      )
       assert.ok(text.includes(`\n  http://${nodes[0]!.clientAddress}/console\n`), text)
       assert.doesNotMatch(text, /existing data/)
 
@@ -205,7 +209,7 @@ describe('balsa cluster start', () => {
       const second = local.start()
       assert.equal(await second.exit, 2)
       assert.match(second.world.stderr.text, new RegExp(`already running in .*: n1 \\(pid ${n1!.pid}\\)`))
-      assert.match(second.world.stderr.text, /npx balsa put greeting hello[^]*Ctrl-C/)
+      assert.match(second.world.stderr.text, /fake-node\.mjs'? put greeting hello[^]*Ctrl-C/)
       assert.equal(clusterFile(local.dir)[0]!.pid, n1!.pid)
     }))
 

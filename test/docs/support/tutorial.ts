@@ -21,12 +21,13 @@ interface Installation {
   readonly timeoutMs?: number
 }
 
-/** Makes `npm start` and `npx balsa` run the program, on free ports. */
+/** Makes `npm start` and the page's alias run the program, on free ports. */
 function preludeOf(program: readonly string[]): string {
   const balsa = program.map(quote).join(' ')
   return `
 npm() { [ "$1 $2" = 'start --' ] && shift 2 && exec ${balsa} cluster start --base-port 0 "$@"; }
-npx() { [ "$1" = balsa ] && shift && exec ${balsa} "$@"; }
+node() { [ "$1" = "$PWD/dist/cli/main.js" ] && shift && exec ${balsa} "$@"; }
+${/^alias .*/m.exec(PAGE)![0]}
 `
 }
 
@@ -120,6 +121,7 @@ class Reader implements AsyncDisposable {
 export async function followTutorial(installation: Installation): Promise<void> {
   await using reader = new Reader(installation)
   const { timeoutMs } = installation
+  await reader.run('alias')
   const cluster = await reader.startCluster()
   assert.match(await reader.run('status'), /leader/)
   for (const command of ['put', 'put', 'get', 'get']) await reader.run(command)
