@@ -8,6 +8,7 @@ import type { Option } from 'commander'
 import { type CliContext, write } from './context.ts'
 import { durationOption } from './input/option-values.ts'
 import { Watchdog } from './job-watchdog.ts'
+import { type Launch, windowsProgram } from './launch.ts'
 import { DUPLICATE_SIGNAL_MS } from './signals.ts'
 
 /** The default time between SIGTERM and SIGKILL, in milliseconds. Docker gives a container twice as long. */
@@ -93,7 +94,7 @@ export class Job {
   #termination: Promise<void> | undefined
   #wake = (): void => {}
 
-  constructor(command: readonly string[], options: JobOptions) {
+  constructor(command: Launch, options: JobOptions) {
     this.#context = options.context
     this.#graceMs = options.graceMs ?? GRACE_MS
     this.#isInteractive = options.input === undefined && options.context.stdin.isTTY === true
@@ -115,16 +116,17 @@ export class Job {
     this.#wake()
   }
 
-  async #run(command: readonly string[], options: JobOptions): Promise<JobResult> {
+  async #run(command: Launch, options: JobOptions): Promise<JobResult> {
     const marker = randomUUID()
-    using watchdog = new Watchdog(marker)
+    // On Windows, /bin/sh is a path that any user can create.
+    using watchdog = process.platform === 'win32' ? undefined : new Watchdog(marker)
     const listeners = this.#listeners()
     for (const [name, listener] of listeners) this.#context.signals.on(name, listener)
     try {
       const child = start(command, marker, options)
       this.#child = child
       this.#descendants = new Descendants(child, marker)
-      watchdog.guard(child)
+      watchdog?.guard(child)
       const [code, signal] = await new Promise<Exit>((resolve, reject) => {
         child.once('error', reject)
         child.once('exit', (...status) => resolve(status))
@@ -243,7 +245,7 @@ export class Job {
 }
 
 function start(
-  [program, ...args]: readonly string[],
+  { program, args, isVerbatim = false }: Launch,
   marker: string,
   { context, env, input }: JobOptions,
 ): ChildProcess {
@@ -254,9 +256,10 @@ function start(
   const file = input && openInput(input)
   if (input !== undefined) stdio[0] = file ?? 'pipe'
   try {
-    const child = spawn(program!, args, {
+    const child = spawn(program, args, {
       env: { ...process.env, ...env, [MARKER_VARIABLE]: markers },
       stdio,
+      windowsVerbatimArguments: isVerbatim,
     })
     // The command is not required to read its input.
     child.stdin?.on('error', () => {}).end(input)
@@ -299,7 +302,8 @@ function resume(pids: readonly number[]): void {
 function send(pid: number, signal: NodeJS.Signals): void {
   // Windows has no signals. A process can only be killed, and only taskkill also kills its children.
   if (process.platform === 'win32') {
-    if (signal === 'SIGTERM' || signal === 'SIGKILL') spawnSync('taskkill', ['/pid', `${pid}`, '/t', '/f'])
+    if (signal === 'SIGTERM' || signal === 'SIGKILL')
+      spawnSync(windowsProgram('taskkill.exe'), ['/pid', `${pid}`, '/t', '/f'])
     return
   }
   try {
@@ -323,7 +327,7 @@ interface RunningProcess {
  * whole group of `balsa lock`, as a shell does, is meant to include the command.
  *
  * On Linux, orphans are found too, because they inherit a marker in their environment. On macOS, an orphan is found
- * only if it was seen before its parent exited. On Windows, the system terminates a process's children along with it.
+ * only if it was seen before its parent exited. On Windows, taskkill terminates a process's children along with it.
  */
 class Descendants {
   readonly #command: ChildProcess

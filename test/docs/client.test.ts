@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it, mock } from 'node:test'
+import { pathToFileURL } from 'node:url'
 import { BalsaClient } from '../../src/index.ts'
 import '../../scripts/lib/erase-types.mjs'
 import { LiveCluster } from '../support/live-cluster.ts'
@@ -55,7 +56,9 @@ describe('docs/client.md', () => {
           path,
           `import { BalsaClient, BalsaError } from '${LIBRARY}'\nexport async function run(client) {{\n${body}}}\n`,
         )
-        const example = (await import(path)) as { run: (client: BalsaClient) => Promise<void> }
+        const example = (await import(pathToFileURL(path).href)) as {
+          run: (client: BalsaClient) => Promise<void>
+        }
         await example.run(cluster.client)
       }
       const printed = log.mock.calls.map(({ arguments: [first] }) => first as unknown)

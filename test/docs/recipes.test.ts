@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { pathToFileURL } from 'node:url'
 import { NestFactory } from '@nestjs/core'
 import { SchedulerRegistry } from '@nestjs/schedule'
 import { transform } from 'esbuild'
@@ -97,7 +98,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
 
   async function recipe<Heading extends keyof Recipes>(heading: Heading): Promise<Recipes[Heading]> {
     run.push(heading)
-    return (await import(join(dir, `${heading}.ts`))) as Recipes[Heading]
+    return (await import(pathToFileURL(join(dir, `${heading}.ts`)).href)) as Recipes[Heading]
   }
 
   it('reloads the configuration', async () => {
@@ -203,7 +204,7 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     const { code } = await transform(await readFile(join(dir, 'NestJS.ts')), { loader: 'ts', tsconfigRaw })
     await writeFile(join(dir, 'nest.js'), code)
     type Class = new () => unknown
-    const { AppModule, Reports } = (await import(join(dir, 'nest.js'))) as {
+    const { AppModule, Reports } = (await import(pathToFileURL(join(dir, 'nest.js')).href)) as {
       AppModule: Class
       Reports: Class
     }

@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { fileURLToPath } from 'node:url'
+import { fileURLToPath, pathToFileURL } from 'node:url'
 import type * as Library from '../../src/index.ts'
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
@@ -49,14 +49,17 @@ describe('the build', () => {
       string,
       { name?: string }
     >
-    const modules = (await import(join(DIST, 'index.js'))) as Record<string, { name?: string }>
+    const modules = (await import(pathToFileURL(join(DIST, 'index.js')).href)) as Record<
+      string,
+      { name?: string }
+    >
     assert.deepEqual(Object.keys(bundle).sort(), Object.keys(modules).sort())
     for (const [name, { name: own }] of Object.entries(modules)) assert.equal(bundle[name]!.name, own)
   })
 
   it("recognizes the single-file build's errors as those of the modules, and vice versa", async () => {
     const one = createRequire(import.meta.url)(join(DIST, 'index.cjs')) as typeof Library
-    const other = (await import(join(DIST, 'index.js'))) as typeof Library
+    const other = (await import(pathToFileURL(join(DIST, 'index.js')).href)) as typeof Library
     const kinds = Object.entries(other).filter(([name]) => name.endsWith('Error') && name !== 'BalsaError')
     assert.ok(kinds.length > 10)
     for (const [a, b] of [

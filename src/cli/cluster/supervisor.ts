@@ -85,7 +85,10 @@ export class Supervisor {
     const running = this.#children.get(id)
     if (running === undefined) return
     this.#expectedExits.add(id)
-    running.child.kill(signal)
+    // On Windows, every signal kills. A node also shuts down when its channel closes.
+    if (process.platform === 'win32' && signal === 'SIGTERM' && running.child.connected)
+      running.child.disconnect()
+    else running.child.kill(signal)
     const timer = setTimeout(() => running.child.kill('SIGKILL'), this.#options.graceMs)
     await running.ended
     clearTimeout(timer)

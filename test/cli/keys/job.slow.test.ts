@@ -5,6 +5,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { Job } from '../../../src/cli/job.ts'
+import { launchOf } from '../../../src/cli/launch.ts'
 import { needs, program } from '../../support/needs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { fakeWorld } from '../support/fake-context.ts'
@@ -22,7 +23,7 @@ describe('terminating a job', () => {
         chmodSync(ready, 0o666)
         const { context, signals } = fakeWorld()
         const command = ['su', 'nobody', '-s', '/bin/sh', '-c', `echo >'${ready}'; exec sleep 30`]
-        const { exited } = new Job(command, { context, env: {} })
+        const { exited } = new Job(launchOf(command), { context, env: {} })
         await readFile(ready)
         signals.emit('SIGTERM')
         assert.equal((await exited).exitCode, 128 + 15)

@@ -1,5 +1,6 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 
 const SOURCE = join(import.meta.dirname, '../../../src')
 
@@ -46,7 +47,9 @@ export class FaultyMethods implements Disposable {
     const classes = new Set<{ name: string; prototype: Record<string, AnyMethod> }>()
     for (const file of readdirSync(SOURCE, { recursive: true, encoding: 'utf8' })) {
       if (!file.endsWith('.ts') || !files.test(file.replaceAll('\\', '/'))) continue
-      for (const value of Object.values((await import(join(SOURCE, file))) as Record<string, never>))
+      for (const value of Object.values(
+        (await import(pathToFileURL(join(SOURCE, file)).href)) as Record<string, never>,
+      ))
         if (typeof value === 'function' && String(value).startsWith('class')) classes.add(value)
     }
     for (const { name, prototype } of classes)

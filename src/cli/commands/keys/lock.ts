@@ -18,6 +18,7 @@ import {
 import { type Call, printResult, withClient, printExitReason } from '../../with-client.ts'
 import { InterruptedError, interruptible } from '../../signals.ts'
 import { graceOption, Job, type JobResult } from '../../job.ts'
+import { type Launch, launchOf } from '../../launch.ts'
 import type { LockListFlags } from './lock-list.ts'
 import { checkName, warn } from '../../mistakes.ts'
 import { accessAdvice } from '../../output/access-advice.ts'
@@ -84,12 +85,13 @@ export function addLock(program: Command, invocation: Invocation): void {
         throw new UsageError(
           '--prefix, --limit and --waiters apply only to `balsa lock ls`; put -- before the command',
         )
+      const launch = launchOf(commandArgs)
       return withInterruptibleClient(command, invocation, flags, async (call, options) => {
         await using lock = await call.client.lock(
           name,
           flags.permits ? { ...options, permits: flags.permits } : options,
         )
-        return await runHolding(call, commandArgs, lock, flags, options.signal)
+        return await runHolding(call, launch, lock, flags, options.signal)
       })
     },
   )
@@ -120,11 +122,12 @@ export function addOnce(program: Command, invocation: Invocation): void {
     .option('--lock <name>', 'also hold this lock, so that jobs with different ids do not overlap')
     .option('--no-details', 'do not store the host, times and last failure for `balsa job ls`')
     .option('--trust-exit-code', 'record exit code 0 as success even if the command was told to stop')
-  command.action((id: string, commandArgs: string[], flags: OnceFlags) =>
-    withInterruptibleClient(command, invocation, flags, (call, options) =>
-      runOnce(call, id, commandArgs, flags, options),
-    ),
-  )
+  command.action((id: string, commandArgs: string[], flags: OnceFlags) => {
+    const launch = launchOf(commandArgs)
+    return withInterruptibleClient(command, invocation, flags, (call, options) =>
+      runOnce(call, id, launch, flags, options),
+    )
+  })
 }
 
 function rememberOption(): Option {
@@ -137,7 +140,7 @@ function rememberOption(): Option {
 async function runOnce(
   call: Call,
   id: string,
-  commandArgs: readonly string[],
+  launch: Launch,
   flags: OnceFlags,
   options: AcquireOptions,
 ): Promise<number> {
@@ -149,7 +152,7 @@ async function runOnce(
   let outcome: Outcome | undefined
   const task = async (lock: Lock): Promise<void> => {
     options.signal.throwIfAborted()
-    outcome = await run(call, commandArgs, lock, flags, flags.trustExitCode ? 0 : SIGNAL_SPREAD_MS)
+    outcome = await run(call, launch, lock, flags, flags.trustExitCode ? 0 : SIGNAL_SPREAD_MS)
     const stop = stopFailure(outcome)
     // A command may finish while this process is paused, and so before the loss of the lock can reach it.
     const wasTold = outcome.signal !== undefined || outcome.wasCutShort
@@ -215,10 +218,11 @@ export function addElect(program: Command, invocation: Invocation): void {
     .argument('<name>')
     .argument('[command...]')
     .option('--value <value>', 'value to publish for this candidate', '')
-  command.action((name: string, commandArgs: string[], flags: HoldOptions) =>
-    withInterruptibleClient(command, invocation, flags, async (call, options) => {
+  command.action((name: string, commandArgs: string[], flags: HoldOptions) => {
+    const launch = commandArgs.length > 0 ? launchOf(commandArgs) : undefined
+    return withInterruptibleClient(command, invocation, flags, async (call, options) => {
       const { signal } = options
-      if (commandArgs.length === 0)
+      if (launch === undefined)
         await checkName(
           invocation.context,
           name,
@@ -226,14 +230,14 @@ export function addElect(program: Command, invocation: Invocation): void {
           'To list elections, use `balsa lock ls`',
         )
       await using leadership = await call.client.elect(name, { value: flags.value ?? '', ...options })
-      if (commandArgs.length > 0) return await runHolding(call, commandArgs, leadership, flags, signal)
+      if (launch !== undefined) return await runHolding(call, launch, leadership, flags, signal)
       const { token } = leadership
       await printResult(call, { token }, `elected (token ${token})`)
       await aborted(AbortSignal.any([leadership.signal, signal]))
       signal.throwIfAborted()
       return await report(call, lossFailure(leadership.signal.reason as BalsaError))
-    }),
-  )
+    })
+  })
 }
 
 function addHoldOptions(command: Command): Command {
@@ -299,13 +303,13 @@ interface Outcome extends JobResult {
 /** Runs the command of `lock` or `elect`, and resolves to the exit code. */
 async function runHolding(
   call: Call,
-  commandArgs: readonly string[],
+  launch: Launch,
   held: Lock | Leadership,
   flags: HoldOptions,
   signal: AbortSignal,
 ): Promise<number> {
   signal.throwIfAborted()
-  const { exitCode, loss } = await run(call, commandArgs, held, flags)
+  const { exitCode, loss } = await run(call, launch, held, flags)
   return loss === undefined
     ? exitCode
     : reportRun(call, lossFailure(loss), 'the command ran, but may not have finished')
@@ -314,7 +318,7 @@ async function runHolding(
 /** Runs a command for as long as the lock is held. Resolves once it is safe to release the lock. */
 async function run(
   call: Call,
-  commandArgs: readonly string[],
+  launch: Launch,
   { token, signal }: Lock | Leadership,
   { ttl, grace }: HoldOptions,
   settleMs = 0,
@@ -322,7 +326,7 @@ async function run(
   signal.throwIfAborted()
   const { context } = call.invocation
   const env = { BALSA_LOCK_TOKEN: `${token}` }
-  const job = new Job(commandArgs, { context, env, graceMs: grace, settleMs })
+  const job = new Job(launch, { context, env, graceMs: grace, settleMs })
   // Of the tenth of the TTL that remains, half is reserved for clock drift.
   const onLost = (): void => job.terminate(mayHaveSuccessor(signal.reason as BalsaError) ? 0 : ttl / 20)
   signal.addEventListener('abort', onLost)

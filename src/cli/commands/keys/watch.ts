@@ -17,6 +17,7 @@ import {
   notationOf,
 } from '../../input/values.ts'
 import { graceOption, Job, type JobResult } from '../../job.ts'
+import { type Launch, shellLaunchOf } from '../../launch.ts'
 import { BalsaError } from '../../../common/errors.ts'
 import { accessAdvice } from '../../output/access-advice.ts'
 import { formatRevision, jsonRevisionTime, LONG_HELP } from '../../output/revision-times.ts'
@@ -53,6 +54,7 @@ export function addWatch(program: Command, invocation: Invocation): void {
       throw new UsageError('--grace requires --exec')
     const notation = notationOf(flags)
     const prefix = decode(prefixArg, notation)
+    const launch = flags.exec === undefined ? undefined : shellLaunchOf(flags.exec)
     const { stdout } = invocation.context
     await withClient(command, invocation, async ({ client, options }) => {
       // This read fails fast if the cluster is unreachable, whereas the watch would wait for it. Anyone who can watch
@@ -63,7 +65,7 @@ export function addWatch(program: Command, invocation: Invocation): void {
         { prefix },
         { fromRevision: flags.fromRevision ?? revision + 1, ...(times && { times }) },
       )
-      if (flags.exec !== undefined) return runForEach(watch, flags.exec, flags, invocation.context)
+      if (launch !== undefined) return runForEach(watch, launch, flags, invocation.context)
       for await (const change of watch) {
         const line = options.json
           ? JSON.stringify({ ...jsonChange(change, notation), ...jsonRevisionTime(change.time) })
@@ -85,7 +87,7 @@ function formatChange({ key, entry }: Change, notation: Notation, destination: D
 /** Runs the `--exec` command until it fails or is interrupted. Resolves to the exit code. */
 async function runForEach(
   changes: AsyncIterable<Change>,
-  command: string,
+  command: Launch,
   flags: WatchCommandOptions,
   context: CliContext,
 ): Promise<number> {
@@ -111,7 +113,7 @@ async function runForEach(
 
 /** Runs the `--exec` command for one change. */
 async function run(
-  command: string,
+  command: Launch,
   change: Change,
   flags: WatchCommandOptions,
   context: CliContext,
@@ -128,7 +130,7 @@ async function run(
   }
   try {
     const input = entry?.value ?? new Uint8Array(0)
-    return await new Job(['sh', '-c', command], { context, env, input, graceMs: flags.grace }).exited
+    return await new Job(command, { context, env, input, graceMs: flags.grace }).exited
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'E2BIG') throw error
     // Linux allows 128 KiB per variable, which a 64 KiB key exceeds in hexadecimal but not in base64.

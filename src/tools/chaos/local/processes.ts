@@ -36,3 +36,11 @@ function realPath(directory: string): string {
     return directory
   }
 }
+
+/** The program and arguments that run a node's `restartCommand`, which is quoted for a POSIX shell on every system. */
+export function restartArguments(command: string, platform = process.platform): string[] {
+  // `exec` replaces the shell, so the PID is the node's own.
+  if (platform !== 'win32') return ['sh', '-c', `exec ${command}`]
+  const words = command.match(/(?:'[^']*'|\\'|[^\s'])+/g) ?? []
+  return words.map((word) => word.replaceAll(/'([^']*)'|\\(')/g, '$1$2'))
+}

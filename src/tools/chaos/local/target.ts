@@ -10,7 +10,7 @@ import { type LinkFaults, NO_LINK_FAULTS } from '../relay/link-faults.ts'
 import type { ChaosTarget, FaultKind, Slowness } from '../target.ts'
 import { pollUntilOk } from '../waiting.ts'
 import { callLoopback } from './loopback-server.ts'
-import { isProcessAlive, pidFromStatus } from './processes.ts'
+import { isProcessAlive, pidFromStatus, restartArguments } from './processes.ts'
 import { reasonOf } from '../../../common/system-errors.ts'
 
 /** How long to wait for a process to exit or a node to start. */
@@ -48,7 +48,9 @@ export class LocalTarget implements ChaosTarget {
     this.nodes = Object.freeze(sorted.map(({ id }) => id))
     this.endpoints = new Map(sorted.map(({ id, clientAddress }) => [id, clientAddress]))
     const links: FaultKind[] = control === undefined ? [] : ['cut', 'slow']
-    this.supports = new Set<FaultKind>(['kill', 'stop', 'pause', ...links])
+    // Windows has no signal that suspends a process.
+    const pause: FaultKind[] = process.platform === 'win32' ? [] : ['pause']
+    this.supports = new Set<FaultKind>(['kill', 'stop', ...pause, ...links])
   }
 
   /**
@@ -190,8 +192,8 @@ export class LocalTarget implements ChaosTarget {
     const { id, restartCommand } = node
     const log = openSync(logFile(node), 'a')
     try {
-      // `exec` replaces the shell, so the PID is the node's own.
-      const child = spawn('sh', ['-c', `exec ${restartCommand}`], {
+      const [program, ...args] = restartArguments(restartCommand)
+      const child = spawn(program!, args, {
         detached: true,
         stdio: ['ignore', log, log],
       })
