@@ -4,6 +4,7 @@ import { spawnSync } from 'node:child_process'
 import { join, win32 } from 'node:path'
 import { describe, it } from 'node:test'
 import { explain } from '../../src/cli/failure.ts'
+import { quoteForCmd } from '../../src/cli/input/shell-words.ts'
 import { Job } from '../../src/cli/job.ts'
 import { type Host, launchOf, shellLaunchOf } from '../../src/cli/launch.ts'
 import { needs } from '../support/needs.ts'
@@ -59,6 +60,11 @@ describe('how a command is started', () => {
     assert.deepEqual(shellLaunchOf('a | b', windowsWith()).args, ['/d', '/v:on', '/s', '/c', '"a | b"'])
     assert.throws(() => shellLaunchOf('echo %balsa_key%', windowsWith()), isRefusal)
   })
+})
+
+it('quotes hints for the Command Prompt on Windows', () => {
+  const hint = ['C:\\bin', 'C:\\a b\\', 'a"&b', ''].map(quoteForCmd).join(' ')
+  assert.equal(hint, String.raw`C:\bin "C:\a b\\" "a""&b" ""`)
 })
 
 describe('a command on Windows', needs('windows'), () => {

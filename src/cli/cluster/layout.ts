@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import { flagOf, SETTING_KEYS, TLS_SETTINGS, type SettingKey } from '../../config/settings.ts'
 import { variableNames, variableOf } from '../../config/variables.ts'
-import { quote } from '../input/shell-words.ts'
+import { quoteForSh } from '../input/shell-words.ts'
 import { PEER_PORT_OFFSET } from './ports.ts'
 
 /** The default size and first client port of a local cluster. */
@@ -108,7 +108,7 @@ export function layoutNodes(
       dataDir,
       logFile: join(dir, `${id}.log`),
       args: Object.freeze(args),
-      restartCommand: [...self, ...args].map(quote).join(' '),
+      restartCommand: [...self, ...args].map(quoteForSh).join(' '),
     })
   })
 }

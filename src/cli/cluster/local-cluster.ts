@@ -8,6 +8,7 @@ import { listenForFaults } from '../../tools/chaos/relay/control.ts'
 import type { Relay } from '../../tools/chaos/relay/relay.ts'
 import type { CliClient } from '../context.ts'
 import { ExitCode, UsageError } from '../failure.ts'
+import { quote, splitWords } from '../input/shell-words.ts'
 import type { StopSignal } from '../signals.ts'
 import { fileEntry, writeClusterFile, type Founder } from './cluster-file.ts'
 import { addressesOf, type NodeLayout, type NodeAddresses } from './layout.ts'
@@ -315,7 +316,7 @@ export class LocalCluster {
           ? `The cluster continues with ${aliveCount} of ${layout.length} nodes.`
           : `Only ${aliveCount} of ${layout.length} nodes are running: reads and writes will fail until ${majority} are up.`,
         `${log}To restart it, run this in another terminal:`,
-        `  ${node.restartCommand}`,
+        `  ${splitWords(node.restartCommand).map(quote).join(' ')}`,
       )
     }
     printLine(lines.join('\n'))

@@ -76,9 +76,20 @@ function escapeWithin(openQuote: TypedLine['openQuote'], text: string): string {
   return text.replaceAll(/[\s!"#$&'()*;<>?[\\\]^`{|}~]/g, '\\$&')
 }
 
-/** Quotes a word for a POSIX shell, if necessary. */
+/** Quotes a word of a command that the user is told to run. */
 export function quote(word: string): string {
+  return process.platform === 'win32' ? quoteForCmd(word) : quoteForSh(word)
+}
+
+/** Quotes a word for a POSIX shell, if necessary. */
+export function quoteForSh(word: string): string {
   return /^[A-Za-z0-9_@%+=:,./-]+$/.test(word) ? word : `'${escapeWithin("'", word)}'`
+}
+
+/** Quotes a word for the Command Prompt, if necessary. Only for display: variables are expanded even within quotes. */
+export function quoteForCmd(word: string): string {
+  if (/^[\w@+=:,./\\-]+$/.test(word)) return word
+  return `"${word.replaceAll(/\\+(?="|$)/g, '$&$&').replaceAll('"', '""')}"`
 }
 
 const ESCAPES: Readonly<Record<string, string>> = Object.freeze({ n: '\n', t: '\t', r: '\r', '0': '\0' })
