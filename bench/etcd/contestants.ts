@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { InvalidArgumentError } from 'commander'
+import { splitWords } from '../../src/cli/input/shell-words.ts'
 import type { Build } from '../clusters/balsa.ts'
 
 /** A build of Balsa in the duel. */
@@ -16,11 +17,11 @@ export const THIS_CHECKOUT: Contestant = Object.freeze({ label: 'balsa' })
 
 /**
  * Parses `[LABEL=]DIRECTORY [VARIABLE=value]... [--node-flag]...` for commander, and appends the result to
- * `previous`.
+ * `previous`. Quotes work as in a shell.
  * @throws InvalidArgumentError
  */
 export function addContestant(text: string, previous: readonly Contestant[] = []): Contestant[] {
-  const [first = '', ...tokens] = text.trim().split(/\s+/)
+  const [first = '', ...tokens] = splitWords(text)
   const [explicitLabel, directory] = parseAssignment(first) ?? [undefined, first]
   // npm runs scripts in the package's directory, and INIT_CWD is where the user typed the command.
   const checkout = resolve(process.env.INIT_CWD ?? '.', directory)

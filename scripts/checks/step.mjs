@@ -58,9 +58,10 @@ export async function runStep(command, { cwd = ROOT, env, limitSeconds, onLine }
   for (const signal of SIGNALS) process.on(signal, stop)
   // A process that was left behind would keep the pipe open.
   child.once('exit', () => setTimeout(() => child.stdout.destroy(), stoppedBy ? GRACE_MS : 2000).unref())
-  const [code] = await once(child, 'close')
-  clearTimeout(timer)
-  for (const signal of SIGNALS) process.off(signal, stop)
+  const [code] = await once(child, 'close').finally(() => {
+    clearTimeout(timer)
+    for (const signal of SIGNALS) process.off(signal, stop)
+  })
   if (stoppedBy !== undefined && stoppedBy !== 'timeout') process.exit(128 + constants.signals[stoppedBy])
   if (stoppedBy === 'timeout') lines.push(`${TIMED_OUT} ${limitSeconds} s`)
   const seconds = Math.round((performance.now() - startedAt) / 1000)

@@ -11,24 +11,25 @@ import type { NodeProcess } from '../../bench/clusters/node.ts'
 import { Target } from '../../bench/etcd/target.ts'
 
 describe('duel contestants', () => {
-  const checkout = mkdtempSync(join(tmpdir(), 'balsa-contestant-'))
+  const checkout = mkdtempSync(join(tmpdir(), 'balsa contestant-'))
+  const quoted = `'${checkout}'`
   const cli = join(checkout, 'dist', 'cli', 'main.js')
   mkdirSync(join(cli, '..'), { recursive: true })
   writeFileSync(cli, '')
   after(() => rmSync(checkout, { recursive: true }))
 
   it('have a label, variables and flags', () => {
-    assert.deepEqual(addContestant(`eager=${checkout} A=b=c --max-lazy=1 EMPTY=`, addContestant(checkout)), [
+    assert.deepEqual(addContestant(`eager=${quoted} A=b=c --max-lazy=1 EMPTY=`, addContestant(quoted)), [
       { label: basename(checkout), cli, env: {}, nodeFlags: [] },
       { label: 'eager', cli, env: { A: 'b=c', EMPTY: '' }, nodeFlags: ['--max-lazy=1'] },
     ])
   })
 
   it('are rejected for a duplicate label, a stray argument or a missing build', () => {
-    assert.throws(() => addContestant(`etcd=${checkout}`), /"etcd" is taken/)
-    assert.throws(() => addContestant(checkout, addContestant(checkout)), /is taken/)
-    assert.throws(() => addContestant(`${checkout} fast`), /"fast" is neither/)
-    assert.throws(() => addContestant(join(checkout, 'dist')), /npm run build/)
+    assert.throws(() => addContestant(`etcd=${quoted}`), /"etcd" is taken/)
+    assert.throws(() => addContestant(quoted, addContestant(quoted)), /is taken/)
+    assert.throws(() => addContestant(`${quoted} fast`), /"fast" is neither/)
+    assert.throws(() => addContestant(`${quoted}/dist`), /npm run build/)
   })
 
   it('take turns going first', () => {

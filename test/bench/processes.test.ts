@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { parseMachineCpu, parseUsage, usageOf } from '../../bench/processes.ts'
-import { needs } from '../support/needs.ts'
+import { needs, program } from '../support/needs.ts'
 
 describe('process resource usage', () => {
   const numbers = Array.from({ length: 40 }, (_, i) => `${i + 3}`)
@@ -30,7 +30,7 @@ describe('process resource usage', () => {
     assert.equal(usageOf(2 ** 30), undefined)
   })
 
-  it('increases for the current process', needs('linux'), () => {
+  it('increases for the current process', needs('linux', program('getconf')), () => {
     const before = usageOf(process.pid)!
     assert.ok(before.rssBytes > 1e6)
     while (usageOf(process.pid)!.cpuMs === before.cpuMs) Math.hypot(1, 2)

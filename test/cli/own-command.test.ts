@@ -7,7 +7,7 @@ import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 describe('the command in hints', needs('posix'), () => {
-  const root = temporaryDirectory()
+  const root = join(temporaryDirectory(), 'my files')
   function create(path: string, target?: string): string {
     const file = join(root, path)
     mkdirSync(dirname(file), { recursive: true })
@@ -28,14 +28,14 @@ describe('the command in hints', needs('posix'), () => {
   for (const [what, self, path, expected] of [
     ['the image', [image], 'image', 'balsa'],
     ['the Debian package', [debian], 'usr/bin', 'balsa'],
-    ['a package behind another installation', [debian], 'links usr/bin', debian],
-    ['a downloaded executable', [executable], 'usr/bin', executable],
+    ['a package behind another installation', [debian], 'links usr/bin', `'${debian}'`],
+    ['a downloaded executable', [executable], 'usr/bin', `'${executable}'`],
     ['an executable on the PATH', [executable], 'downloads', 'balsa-x64'],
     ['a linked executable', [executable], 'links', 'balsa'],
     ['a global install', [node, '--flag', global], 'global/bin', 'balsa'],
-    ['a clone under npm', [node, clone], 'clone/node_modules/.bin usr/bin bin', `node ${clone}`],
-    ['a clone', [node, clone], 'bin', `node ${clone}`],
-    ['a Node.js that is not on the PATH', [node, global], 'usr/bin', `${node} ${global}`],
+    ['a clone under npm', [node, clone], 'clone/node_modules/.bin usr/bin bin', `node '${clone}'`],
+    ['a clone', [node, clone], 'bin', `node '${clone}'`],
+    ['a Node.js that is not on the PATH', [node, global], 'usr/bin', `'${node}' '${global}'`],
   ] as const) {
     it(`runs ${what}`, () => {
       const directories = path.split(' ').map((each) => join(root, each))

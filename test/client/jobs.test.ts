@@ -54,7 +54,7 @@ describe('a lock with permits', () => {
     })
     await assert.rejects(client.lock('two', { permits: 3 }), /permits: 2, but this call has 3/)
     await assert.rejects(client.lock('one', { permits: 2 }), /permits: 1, but this call has 2/)
-    assert.equal((await cli('lock', 'two', '--permits', '5', '--', 'true')).exitCode, 2)
+    assert.equal((await cli('lock', 'two', '--permits', '5', '--', process.execPath, '-v')).exitCode, 2)
     await queued('one', 1)
 
     // A plain waiter, such as an etcd client's, expects to be alone once it is first.

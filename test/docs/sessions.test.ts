@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { balsaIn, realWorld } from '../cli/support/balsa.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
+import { needs, program } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 /**
@@ -44,7 +45,8 @@ function matches(text: string, pattern: string): boolean {
 
 describe('the terminal sessions in the documentation', () => {
   for (const name of PAGES) {
-    it(`in docs/${name} print the documented output`, async () => {
+    const options = name === 'jobs.md' ? needs(program('true')) : {}
+    it(`in docs/${name} print the documented output`, options, async () => {
       const page = readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8')
       const steps = stepsOf(page)
       assert.ok(steps.length > 0)

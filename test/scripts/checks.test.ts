@@ -122,6 +122,14 @@ describe('a step', () => {
     assert.deepEqual([passed, failed, failures], [0, 1, ['why']])
   })
 
+  it('leaves no signal handler if Bash is missing', async () => {
+    const before = process.listenerCount('SIGTERM')
+    await assert.rejects(runStep('true', { env: { PATH: 'none' }, limitSeconds: 1, onLine() {} }), {
+      code: 'ENOENT',
+    })
+    assert.equal(process.listenerCount('SIGTERM'), before)
+  })
+
   it('fails by its exit code, whatever it prints', needs('posix', program('bash')), async () => {
     assert.equal((await run('echo "2 passed, 0 failed, 0 skipped"; exit 1')).failed, 1)
   })

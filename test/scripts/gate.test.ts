@@ -248,10 +248,11 @@ describe('a run of checks', () => {
     assert.deepEqual((await simulate(everything, { deadline: Infinity })).started, namesOf(everything))
   })
 
-  it('skips the release, which would fail, while changes are not committed', async () => {
+  it('skips the checks of a commit while changes are not committed', async () => {
     const { lines } = await simulate(everything, { deadline: Infinity, isCommitted: false })
+    assert.match(lines.at(-3)!, /^skipped in bare-machine: it needs a clean clone/)
     assert.match(lines.at(-2)!, /^skipped in release: it needs a clean clone/)
-    assert.equal(lines.at(-1), `${CHECKS.length - 1} passed, 0 failed, 1 skipped`)
+    assert.equal(lines.at(-1), `${CHECKS.length - 2} passed, 0 failed, 2 skipped`)
   })
 
   it('fails, in time, if the checks that every commit needs do not finish', async () => {

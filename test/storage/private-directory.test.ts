@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { chmodSync, mkdirSync, statSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
@@ -12,7 +12,6 @@ describe('a data directory', needs('posix'), () => {
   const modeOf = (path: string): number => statSync(path).mode & 0o777
   before(() => {
     base = temporaryDirectory()
-    chmodSync(base, 0o755)
   })
 
   it('is owner-only when new, unlike its parent directories', async () => {
@@ -32,15 +31,19 @@ describe('a data directory', needs('posix'), () => {
     assert.throws(() => makePrivateDirectory(join(base, 'file')), { code: 'EEXIST' })
   })
 
-  it('counts as world-accessible only if everyone can reach it', () => {
-    const data = join(base, 'above', 'data')
+  it('counts as world-accessible only if everyone can reach it', (t) => {
+    // The user's own temporary directory may be private, as it is on macOS.
+    const shared = mkdtempSync(join('/tmp', 'balsa-test-'))
+    t.after(() => rmSync(shared, { recursive: true }))
+    chmodSync(shared, 0o755)
+    const data = join(shared, 'above', 'data')
     mkdirSync(data, { recursive: true })
     for (const [above, own, isOpen] of [
       [0o755, 0o755, true],
       [0o755, 0o750, false],
       [0o700, 0o755, false],
     ] as const) {
-      chmodSync(join(base, 'above'), above)
+      chmodSync(join(shared, 'above'), above)
       chmodSync(data, own)
       assert.equal(isWorldAccessible(data), isOpen)
     }

@@ -5,9 +5,10 @@ import { describe, it } from 'node:test'
 import { recordMatrix, resultOf, type Trial } from '../../../campaigns/mutants/matrix.ts'
 import { runStep, skippedOutcome } from '../../../scripts/checks/step.mjs'
 import { findCheck } from '../../../scripts/checks/table.mjs'
+import { needs, program } from '../../support/needs.ts'
 import { mutantOf, treeOf } from './support.ts'
 
-describe('the record of which checks catch each mutant', () => {
+describe('the record of which checks catch each mutant', needs('posix', program('bash')), () => {
   async function record(commands: Record<string, string>, build = '') {
     const root = treeOf({ 'src/a.ts': 'one two', 'scripts/bootstrap.mjs': build })
     const checks = Object.entries(commands).map(([name, command]) => ({

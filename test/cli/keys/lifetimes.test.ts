@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, beforeEach, describe, it } from 'node:test'
+import { splitWords } from '../../../src/cli/input/shell-words.ts'
 import { BalsaClient, type TransactionBody } from '../../../src/index.ts'
 import { callConsole } from '../../support/console.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
@@ -18,7 +19,7 @@ describe('a command that copies or rewrites an expiring key', () => {
   const leaseOf = async (key: string) => (await client.get(key))!.lease
   async function run(line: string, options: FakeOptions = {}, exitCode = 0) {
     const flags = ['--endpoints', node.clientAddress, '--timeout', '30s']
-    const result = await balsaIn(realWorld(options), ...flags, ...line.split(' '))
+    const result = await balsaIn(realWorld(options), ...flags, ...splitWords(line))
     assert.equal(result.exitCode, exitCode, result.errors)
     return result
   }
@@ -36,7 +37,7 @@ describe('a command that copies or rewrites an expiring key', () => {
   before(async () => {
     await allFeatures([(node = await startLiveNode())])
     client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 30_000 })
-    await run(`archive start ${temporaryDirectory()} --archive-lag 100ms`)
+    await run(`archive start '${temporaryDirectory()}' --archive-lag 100ms`)
     await until('the base', async () => Boolean((await client.status()).nodes[0]!.archive?.baseAtMs))
   })
   beforeEach(async () => {

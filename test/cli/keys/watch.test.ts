@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { type Change, type Watch, Entry } from '../../../src/index.ts'
+import { needs, program } from '../../support/needs.ts'
 import { until } from '../../support/until.ts'
 import { fakeWorld } from '../support/fake-context.ts'
 
@@ -49,21 +50,29 @@ describe('balsa watch', () => {
     )
   })
 
-  it('runs a command for each change, and exits with its code if it fails', async () => {
-    const failing = world()
-    const command = 'test "$BALSA_TYPE $BALSA_KEY $BALSA_REVISION $(cat)" = "put a 5 one" || exit 9'
-    assert.equal(await failing.run('watch', '--exec', command), 9)
-    assert.match(failing.stderr.text, /--from-revision 6/)
-    const whole = world()
-    assert.equal(await whole.run('watch', '--exec', 'test "$BALSA_KEY" != 6200 || exit 3'), 3)
-  })
+  it(
+    'runs a command for each change, and exits with its code if it fails',
+    needs('posix', program('cat')),
+    async () => {
+      const failing = world()
+      const command = 'test "$BALSA_TYPE $BALSA_KEY $BALSA_REVISION $(cat)" = "put a 5 one" || exit 9'
+      assert.equal(await failing.run('watch', '--exec', command), 9)
+      assert.match(failing.stderr.text, /--from-revision 6/)
+      const whole = world()
+      assert.equal(await whole.run('watch', '--exec', 'test "$BALSA_KEY" != 6200 || exit 3'), 3)
+    },
+  )
 
-  it('terminates the command and all its children on a signal', async () => {
-    const stopped = world()
-    const running = stopped.run('watch', '--exec', 'trap "exit 0" TERM; sleep 60 & wait')
-    await until('it to run', () => stopped.signals.listenerCount('SIGTERM') > 0)
-    stopped.signals.emit('SIGTERM')
-    assert.equal(await running, 128 + 15)
-    assert.match(stopped.stderr.text, /SIGTERM; resume with --from-revision 5/)
-  })
+  it(
+    'terminates the command and all its children on a signal',
+    needs('posix', program('sleep')),
+    async () => {
+      const stopped = world()
+      const running = stopped.run('watch', '--exec', 'trap "exit 0" TERM; sleep 60 & wait')
+      await until('it to run', () => stopped.signals.listenerCount('SIGTERM') > 0)
+      stopped.signals.emit('SIGTERM')
+      assert.equal(await running, 128 + 15)
+      assert.match(stopped.stderr.text, /SIGTERM; resume with --from-revision 5/)
+    },
+  )
 })
