@@ -127,7 +127,7 @@ describe('balsa du and balsa lock ls', () => {
   })
 
   it('a lock can be named ls, and LOCKED names the holder', async () => {
-    assert.equal((await run('lock', 'ls', 'false')).exitCode, 1)
+    assert.equal((await run('lock', 'ls', process.execPath, 'no-such-script')).exitCode, 1)
     await using _lock = await cluster.client.lock('ls')
     const { exitCode, errors } = await run('lock', 'ls', '--wait', '0s', '--', process.execPath, '-v')
     assert.equal(exitCode, 75)
