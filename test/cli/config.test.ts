@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { ConfigurationError } from '../../src/common/errors.ts'
 import { resolveConfig, type ConfigSources } from '../../src/config/config.ts'
@@ -41,7 +42,7 @@ describe('node configuration', () => {
       isFounder,
       ...rest
     } = config
-    assert.deepEqual([id, dataDir], ['n1', 'balsa-data/n1'])
+    assert.deepEqual([id, dataDir], ['n1', join('balsa-data', 'n1')])
     assert.deepEqual([listen, advertise], ['127.0.0.1:7001', '127.0.0.1:7001'])
     assert.deepEqual([peerListen, peerAdvertise], ['127.0.0.1:8001', '127.0.0.1:8001'])
     assert.deepEqual([...peers], [['n1', '127.0.0.1:8001']])
@@ -105,7 +106,7 @@ describe('node configuration', () => {
     assert.equal(config.clusterName, 'from-env')
     assert.equal(config.electionMs, 2000)
     assert.equal(config.logLevel, 'warn')
-    assert.equal(config.dataDir, 'balsa-data/n1', 'an empty variable counts as none')
+    assert.equal(config.dataDir, join('balsa-data', 'n1'), 'an empty variable counts as none')
   })
 
   it('accepts peers as a string, and in a file also as an object', () => {

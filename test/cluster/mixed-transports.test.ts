@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { TestCluster, type TestNode } from '../support/cluster.ts'
 import { preloading, transportsIn } from './support/peer-transports.ts'
 import { callUnary } from './support/unary.ts'
+import { needs } from '../support/needs.ts'
 
 const GRPC_JS = { '--peer-transport': 'grpc-js' }
 const SHORT_LOG = { '--checkpoint-interval-ms': '50', '--log-keep-bytes': '0', '--log-tail-bytes': '1KiB' }
@@ -30,7 +31,7 @@ async function putThrough({ id, clientAddress }: TestNode): Promise<void> {
   assert.ok('response' in result, JSON.stringify(result))
 }
 
-describe('nodes with different values of --peer-transport', () => {
+describe('nodes with different values of --peer-transport', needs('posix'), () => {
   it('join, send snapshots, replicate, forward and switch, and load grpc-js only on request', async () => {
     await using cluster = await TestCluster.create({ nodes: 1, flags: SHORT_LOG })
     const n1 = cluster.node('n1')

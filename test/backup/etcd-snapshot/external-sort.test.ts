@@ -35,7 +35,7 @@ describe('the external sort', () => {
 describe('temporary files', () => {
   it('have no name that a crash could leave behind, and cannot be opened after closing', async () => {
     const directory = temporaryDirectory()
-    const scratch = scratchWith({ directory })
+    await using scratch = scratchWith({ directory })
     await scratch.file().append(Buffer.of(1))
     assert.deepEqual(readdirSync(directory), [])
     await scratch[Symbol.asyncDispose]()

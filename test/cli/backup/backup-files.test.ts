@@ -214,7 +214,7 @@ describe('a restore directory', () => {
     await writeFile(join(target, 'n2', 'note'), 'not of the restore')
     world.signals.emit('SIGTERM')
     assert.equal(await run, 143)
-    assert.deepEqual(await readdir(target, { recursive: true }), ['n2', 'n2/note'])
+    assert.deepEqual(await readdir(target, { recursive: true }), ['n2', join('n2', 'note')])
     await rm(join(target, 'n2'), { recursive: true })
 
     const node = ['--node', 'n1', '--members', 'n1', '--cluster-name', 'x', '--data', join(dir, 'a', 'b')]
