@@ -31,6 +31,7 @@ const PACKAGES = {
   spin: { program: 'spin', debian: 'spin' },
   strace: { program: 'strace', debian: 'strace' },
   systemd: { program: 'systemd-analyze', debian: 'systemd' },
+  wine: { program: 'wine', debian: 'wine wine64' },
   xfsprogs: { program: 'mkfs.xfs', debian: 'xfsprogs' },
 }
 

@@ -136,6 +136,7 @@ export const PATHS = {
     'src/watch/',
   ],
   'transaction-cost': ['campaigns/transaction-cost/', 'src/kv/'],
+  wine: ['campaigns/wine/', 'src/cli/launch.ts'],
   http2: ['campaigns/http2/', 'src/rpc/'],
   fuzz: [
     'campaigns/fuzz/',

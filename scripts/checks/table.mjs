@@ -113,6 +113,7 @@ export const CHECKS = [
   check('released-examples', 360, "changes in what the last release's examples do", campaign('released-examples'), { gate: 'change' }),
   check('site', 240, 'broken links, search and layout on the website', 'npm test -- test/site --timeout 900', { gate: 'change', needs: ['chromium'], usesOwnNode: true }),
   check('release', 900, 'executables and packages that fail once downloaded', campaign('release'), { gate: 'change, last', needs: ['qemu', 'systemd', 'lintian'], usesOwnNode: true, needsCommit: true }),
+  check('wine', 600, 'tests that fail on Node.js for Windows', campaign('wine'), { gate: 'never', needs: ['wine'], usesOwnNode: true }),
   check('docker', 600, 'bugs in the image and the Compose files', 'bash .ci/docker', { gate: 'change, last', needs: ['chromium'], usesOwnNode: true }),
   check('kubernetes', 625, 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,upgrade,lose-majority'), KUBERNETES),
   check('kubernetes-rollouts', 490, 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), KUBERNETES),

@@ -441,7 +441,11 @@ describe('unexpanded shell syntax', () => {
     ]) {
       const world = fakeWorld()
       assert.equal(await world.run(...args), 2, args.join(' '))
-      assert.match(world.stderr.text, /only a shell (?:expands|removes)[.:] use (?:\/|[a-z]:\\)/i, args.join(' '))
+      assert.match(
+        world.stderr.text,
+        /only a shell (?:expands|removes)[.:] use (?:\/|[a-z]:\\)/i,
+        args.join(' '),
+      )
     }
   })
 })

@@ -56,7 +56,7 @@ describe('balsa cluster add', () => {
     withLocalWorld(async ({ dir, start }) => {
       await start([], { FAKE_FAIL: 'n4' }).world.stdout.waitFor(ready)
       const { exit, stderr } = await cluster(dir, ['add'], { members: async () => [] })
-      assert.equal(exit, 3)
+      assert.equal(exit, 3, stderr.text)
       assert.match(
         stderr.text,
         /n4 exited: the node could not start: the log ends below its mark\nLog: .*n4\.log/,
