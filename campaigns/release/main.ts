@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { Command } from 'commander'
 import { quote } from '../../src/cli/input/shell-words.ts'
@@ -31,7 +31,6 @@ import { PREVIOUS, RELEASE_0_3 } from './previous.ts'
 import { upgrade } from './upgrade.ts'
 
 /** Later versions need a newer Node.js than 20. */
-const PNPM = 'pnpm@10'
 const ARM_LIBRARIES = '/usr/aarch64-linux-gnu'
 
 /**
@@ -126,7 +125,7 @@ const STEPS: readonly Step[] = [
     obstacle: bootObstacle,
   },
   { name: 'image', title: 'the image', run: useImage, obstacle: imageObstacle },
-  { name: 'pnpm', title: "a node has LevelDB's second thread, or warns", run: installWithPnpm },
+  { name: 'leveldb', title: "a node has LevelDB's second thread", run: countCopies },
   {
     name: 'upgrade',
     title: 'an upgrade and a rollback of the Debian package, under writes',
@@ -233,28 +232,12 @@ async function usePackage(): Promise<void> {
   await followHints('deb-hints', balsa, 'balsa', { ...BARE, PATH: `${BARE.PATH}:${dirname(balsa)}` })
 }
 
-/** Each copy of LevelDB's addon has a thread, so a node must warn exactly if it has loaded only one. */
-async function installWithPnpm(): Promise<void> {
-  const [tools, project] = [join(work, 'tools'), join(work, 'project')]
-  await run(['npm', 'install', '--prefix', tools, '--no-audit', '--no-fund', PNPM])
-  mkdirSync(project)
-  writeFileSync(join(project, 'package.json'), '{}')
-  const pnpm = join(tools, 'node_modules/.bin/pnpm')
-  await run(
-    [pnpm, 'add', '--store-dir', join(tools, 'store'), join(RELEASE, `balsa-${version}.tgz`)],
-    process.env,
-    project,
-  )
-  const installed = [process.execPath, join(project, 'node_modules/balsa/dist/cli/main.js')] as const
-  const copies = await countCopies('pnpm', installed)
-  console.log(`Under pnpm, a node ${copies === 2 ? 'has both threads' : 'has one thread, and warns'}.`)
-  assert.equal(await countCopies('copies', [executable('x64')]), 2)
-}
-
-async function countCopies(name: string, program: Program): Promise<number> {
+/** Each copy of LevelDB's addon has a thread. */
+async function countCopies(): Promise<void> {
+  const program: Program = [executable('x64')]
   const [client, peer] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`)
   await using node = new Background(
-    [...program, 'serve', '--data', name, '--listen', client!, '--peer-listen', peer!],
+    [...program, 'serve', '--data', 'copies', '--listen', client!, '--peer-listen', peer!],
     BARE,
   )
   const balsa = (...args: string[]) => run([...program, '--endpoints', client!, ...args], BARE)
@@ -262,8 +245,7 @@ async function countCopies(name: string, program: Program): Promise<number> {
   await balsa('put', 'greeting', 'hello')
   const copies = new Set(readFileSync(`/proc/${node.child.pid}/maps`, 'utf8').match(/\S+level\S*\.node$/gm))
     .size
-  assert.equal(copies, /LevelDB has one thread.*install with npm/.test(node.output) ? 1 : 2, node.output)
-  return copies
+  assert.equal(copies, 2, node.output)
 }
 
 function emulatorObstacle(): string | false {

@@ -221,6 +221,13 @@ export const PATHS = {
     'scripts/lib/bundles.mjs',
     ...HEALTH,
   ],
+  installs: [
+    'test/installs/',
+    ...BUILD,
+    'pnpm-workspace.yaml',
+    'src/workarounds/file-handles.ts',
+    'src/workarounds/second-leveldb.ts',
+  ],
   packages: [
     'test/packages/',
     'examples/',

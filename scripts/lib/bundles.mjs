@@ -58,6 +58,7 @@ export async function compile(root, dist, { sourcemap = true } = {}) {
 export async function bundleProgram(dist) {
   const inlined = [
     ...(await inlinePackages(dist, TRACING)),
+    ...(await inlinePackages(dist, './cli/certs/x509.js')),
     ...(await bundlePackages(dist)),
     ...(await bundleConsole(dist)),
   ]

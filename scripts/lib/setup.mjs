@@ -14,7 +14,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { constants } from 'node:os'
-import { join } from 'node:path'
+import { basename, delimiter, join } from 'node:path'
 import {
   bundleClient,
   bundleGrpcJsStack,
@@ -310,9 +310,29 @@ function removeEntries(directory, pattern) {
  * @param {string} cwd
  * @returns {Promise<number>} its exit code
  */
-export function runNpm(args, cwd) {
-  const npm = process.env['npm_execpath']
-  return npm ? run(process.execPath, [npm, ...args], cwd) : run('npm', args, cwd)
+export async function runNpm(args, cwd) {
+  const script = npmScript()
+  if (script !== undefined) return run(process.execPath, [script, ...args], cwd)
+  try {
+    return await run('npm', args, cwd)
+  } catch (error) {
+    if (!(error instanceof Error && 'code' in error && error.code === 'ENOENT')) throw error
+    log('npm is not on the PATH. Install it (it comes with Node.js), and run the same command again.')
+    return 1
+  }
+}
+
+/** @returns {string | undefined} npm's main file, or `undefined` to run the `npm` on the PATH */
+function npmScript() {
+  // pnpm, Yarn and Bun set this variable too, but cannot install from npm's lock file.
+  const starter = process.env['npm_execpath'] ?? ''
+  if (basename(starter) === 'npm-cli.js') return starter
+  if (!ON_WINDOWS) return undefined
+  // Only a shell can run npm.cmd.
+  return (process.env['PATH'] ?? '')
+    .split(delimiter)
+    .map((directory) => join(directory, 'node_modules', 'npm', 'bin', 'npm-cli.js'))
+    .find((path) => existsSync(path))
 }
 
 /**

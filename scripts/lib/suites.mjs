@@ -7,6 +7,7 @@ export const SUITES = [
   'test/docker/',
   'test/cluster/long/',
   'test/packages/',
+  'test/installs/',
   'test/example-effects/',
   'test/site/',
   'test/recorded/releases/',

@@ -1,5 +1,6 @@
-import { type FileHandle, open } from 'node:fs/promises'
+import type { FileHandle } from 'node:fs/promises'
 import { join } from 'node:path'
+import { open } from '../workarounds/file-handles.ts'
 
 /**
  * The write cache of the drive that holds a LevelDB database. On macOS, `fsync` only hands data to the drive, which

@@ -1,4 +1,4 @@
-import { open } from 'node:fs/promises'
+import { open } from '../workarounds/file-handles.ts'
 
 /** Makes a file's contents durable. Rejects with the underlying system error. */
 export function syncFile(path: string): Promise<void> {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process'
+import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import {
   chmodSync,
@@ -12,15 +12,15 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
-import { after, before, describe, it, type TestContext } from 'node:test'
+import { join } from 'node:path'
+import { after, before, describe, it } from 'node:test'
 import { promisify, stripVTControlCharacters } from 'node:util'
 import { clusterFile } from '../cli/support/local-cluster.ts'
 import { deadLinks } from '../docs/links.ts'
+import { freshClone } from '../support/fresh-clone.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
-import { OLDER_PROGRAM, PROGRAM, RUNTIME_PROGRAM, typedProgram } from './programs.ts'
+import { OLDER_PROGRAM, PROGRAM, typedProgram } from './programs.ts'
 
-const ROOT = dirname(dirname(import.meta.dirname))
 const execute = promisify(execFile)
 
 /** Runs npm as a user would, without the variables that the enclosing `npm test` sets for its scripts. */
@@ -61,23 +61,12 @@ describe('the packages', { skip: SKIP }, () => {
   const light = folder('light')
   /** Has test runners and Keyv, and resolves the packages from the parent directory. */
   const runners = folder('both/runners')
-  /** Has Bun, Deno and pnpm. */
-  const tools = folder('tools')
   let cluster: ChildProcess | undefined
   let endpoints: string[] = []
 
   before(async () => {
-    // A fresh clone of what would be committed now.
-    const git = (...args: string[]) => execFileSync('git', args, { cwd: clone, stdio: 'ignore' })
-    const list = ['ls-files', '-z', '--cached', '--others', '--exclude-standard']
-    const files = execFileSync('git', list, { cwd: ROOT, encoding: 'utf8' }).split('\0')
-    for (const file of files)
-      if (file !== '' && existsSync(join(ROOT, file))) cpSync(join(ROOT, file), join(clone, file))
-    git('init')
-    git('add', '--all')
-    git('-c', 'user.name=test', '-c', 'user.email=test@localhost', 'commit', '--message=all')
-
-    for (const each of [light, both, tools]) writeFileSync(join(each, 'package.json'), '{}')
+    freshClone(clone)
+    for (const each of [light, both]) writeFileSync(join(each, 'package.json'), '{}')
     const fromTarball = async (): Promise<void> => {
       await npm(clone, 'pack')
       // As under a strict umask.
@@ -92,8 +81,6 @@ describe('the packages', { skip: SKIP }, () => {
       npm(both, 'install', `git+file://${clone}`, ...compilers),
       // Without scripts, because Keyv's suite would compile an SQLite that it does not use.
       npm(runners, 'ci', '--ignore-scripts', '--prefer-offline'),
-      // Optional, so that npm leaves out one that has no build for this platform.
-      npm(tools, 'install', '--save-optional', '--prefer-offline', 'bun@1', 'deno@2', 'pnpm@10'),
     ])
     cpSync(join(light, 'node_modules/balsa-client'), join(both, 'node_modules/balsa-client'), {
       recursive: true,
@@ -149,46 +136,6 @@ describe('the packages', { skip: SKIP }, () => {
       assert.ok(pages.includes('CHANGELOG.md') && pages.includes('docs/client.md'), name)
       for (const page of pages) assert.deepEqual(deadLinks(own, page), [], `${name}/${page}`)
     }
-  })
-
-  /** Returns a function that runs an installed tool, or skips the test if the tool cannot run on this machine. */
-  async function tool(t: TestContext, name: string) {
-    const home = folder(`home-of-${name}`)
-    const env = {
-      ...process.env,
-      HOME: home,
-      DENO_DIR: home,
-      DENO_NO_UPDATE_CHECK: '1',
-      DO_NOT_TRACK: '1',
-      NO_COLOR: '1',
-    }
-    const run = (cwd: string, ...args: string[]) =>
-      execute(join(tools, 'node_modules/.bin', name), args, { cwd, env, timeout: 60_000 })
-    return run(tools, '--version').then(
-      () => run,
-      (error: Error) => t.skip(`SKIPPED: ${name} does not run on this machine: ${error.message}`),
-    )
-  }
-  const RUNTIME_OUTPUT = 'wash\n1000000\nLOCKED\nAbortedError\n'
-
-  for (const [name, ...args] of [['bun'], ['deno', 'run', '--allow-net']] as const) {
-    it(`work under ${name}`, async (t) => {
-      const run = await tool(t, name)
-      if (!run) return
-      writeFileSync(join(light, 'runtime.mjs'), RUNTIME_PROGRAM)
-      assert.equal((await run(light, ...args, 'runtime.mjs', name, ...endpoints)).stdout, RUNTIME_OUTPUT)
-    })
-  }
-
-  it('work when installed with pnpm', async (t) => {
-    const run = await tool(t, 'pnpm')
-    if (!run) return
-    const cwd = folder('pnpm')
-    writeFileSync(join(cwd, 'package.json'), '{}')
-    writeFileSync(join(cwd, 'runtime.mjs'), RUNTIME_PROGRAM)
-    await run(cwd, 'add', '--offline', join(clone, 'packages/balsa-client-0.4.0.tgz'))
-    const { stdout } = await execute(process.execPath, ['runtime.mjs', 'pnpm', ...endpoints], { cwd })
-    assert.equal(stdout, RUNTIME_OUTPUT)
   })
 
   it('are small if only the client is installed', async () => {

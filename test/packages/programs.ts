@@ -13,30 +13,6 @@ async function main() {
 main()
 `
 
-/** Exercises streams, timers and `AbortSignal`, where runtimes differ most. Its arguments are a namespace and the endpoints. */
-export const RUNTIME_PROGRAM = `
-import process from 'node:process'
-import { BalsaClient, BalsaError } from 'balsa-client'
-
-const [name, ...endpoints] = process.argv.slice(2)
-const root = new BalsaClient({ endpoints, timeoutMs: 30_000 })
-const client = root.namespace(name + '/')
-const watch = client.watch({ prefix: 'jobs/' })
-await watch.begun
-await client.put('jobs/1', 'wash')
-for await (const { entry } of watch) {
-  console.log(entry.text())
-  break
-}
-await client.put('large', new Uint8Array(1_000_000))
-console.log((await client.get('large')).value.length)
-const lock = await client.lock('lock')
-console.log(await client.lock('lock', { waitMs: 0 }).catch((error) => error instanceof BalsaError && error.code))
-await lock.release()
-console.log(await client.get('large', { signal: AbortSignal.abort() }).catch((error) => error.name))
-await root.close()
-`
-
 /** Uses the types of all entry points, some of which are ESM-only. */
 export function typedProgram(format: 'mts' | 'cts'): string {
   const others = `

@@ -1,10 +1,11 @@
 import { randomUUID } from 'node:crypto'
-import { type FileHandle, open, unlink } from 'node:fs/promises'
+import { type FileHandle, unlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { DiskError, DiskFullError } from '../../common/errors.ts'
 import { writeFailure } from '../../storage/disk-failure.ts'
 import { SpaceProbe } from '../../storage/disk-space.ts'
 import { PRIVATE_FILE_MODE } from '../../storage/private-directory.ts'
+import { open } from '../../workarounds/file-handles.ts'
 
 /** Files are synced after this many bytes, because a large backlog would delay the syncs of a log on the same disk. */
 const SYNC_BYTES = 16 * 1024 * 1024

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { createReadStream } from 'node:fs'
-import { type FileHandle, open, stat, unlink, writeFile } from 'node:fs/promises'
+import { type FileHandle, stat, unlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { BackupSummary } from '../../backup/content.ts'
@@ -8,6 +8,7 @@ import type { CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { standardInput } from '../input/standard-input.ts'
 import { reasonOf } from '../../common/system-errors.ts'
+import { open } from '../../workarounds/file-handles.ts'
 
 /** A backup opened for reading. */
 export interface BackupSource {
@@ -110,7 +111,7 @@ export async function openSeekable({ name, size, bytes }: BackupSource): Promise
     file = await open(path, 'wx+', 0o600)
     // Once unlinked, the copy disappears when the process exits, however it exits.
     await unlink(path)
-    await writeFile(file, bytes)
+    for await (const chunk of bytes) await file.writeFile(chunk)
     return file
   } catch (error) {
     await file?.close()

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { constants, createWriteStream, fstatSync, openSync } from 'node:fs'
-import { link, open, readdir, rename, rm, stat, type FileHandle } from 'node:fs/promises'
+import { link, readdir, rename, rm, stat, type FileHandle } from 'node:fs/promises'
 import { Socket } from 'node:net'
 import { basename, dirname, join } from 'node:path'
 import { PassThrough, type Writable } from 'node:stream'
@@ -14,6 +14,7 @@ import { write, type CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { reasonOf } from '../../common/system-errors.ts'
 import { FileWriter } from './file-writer.ts'
+import { open } from '../../workarounds/file-handles.ts'
 
 /** Interval between attempts to open a named pipe that has no reader yet. */
 const PIPE_POLL_MS = 100

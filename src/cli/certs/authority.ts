@@ -1,7 +1,7 @@
 import { createPublicKey, randomBytes, webcrypto, type KeyObject } from 'node:crypto'
 import { isIP } from 'node:net'
-import type * as X509 from '@peculiar/x509'
 import type { Subject } from './subject.ts'
+import type * as X509 from './x509.ts'
 
 /** Allows for clock skew: a new certificate is immediately valid on machines that are up to an hour behind. */
 const BACKDATE_MS = 3_600_000
@@ -12,10 +12,7 @@ const SIGNATURE = { name: 'ECDSA', hash: 'SHA-256' } as const
 const CRL_NUMBER_OID = '2.5.29.20'
 
 /** Loads the library lazily, because loading it takes as long as running a typical command. */
-async function loadLibrary(): Promise<typeof X509> {
-  await import('reflect-metadata') // The library depends on what this adds to `Reflect`.
-  return import('@peculiar/x509')
-}
+const loadLibrary = (): Promise<typeof X509> => import('./x509.ts')
 
 /** Signs certificates and revocation lists with a P-256 key. Takes and returns them as PEM. */
 export class Authority {

@@ -1,7 +1,8 @@
 import * as path from 'node:path'
-import { open, readdir, readFile, type FileHandle } from 'node:fs/promises'
+import { readdir, readFile, type FileHandle } from 'node:fs/promises'
 import { FormatError, Cursor } from './format.ts'
 import { BLOCK_SIZE, RecordLogReader, type RecordLog } from './record-log.ts'
+import { open } from '../../workarounds/file-handles.ts'
 
 /** Called with the number of bytes about to be read. Resolves when they may be read. */
 export type Pace = (bytes: number) => Promise<void> | void

@@ -1,12 +1,13 @@
 import { randomUUID } from 'node:crypto'
 import type { Dirent } from 'node:fs'
-import { mkdir, open, readdir, rename, rm, stat } from 'node:fs/promises'
+import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join, posix, resolve } from 'node:path'
 import { InvalidArgumentError, PermissionDeniedError, UnavailableError } from '../../../common/errors.ts'
 import { PRIVATE_FILE_MODE } from '../../../storage/private-directory.ts'
 import { syncDirectory } from '../../../storage/sync.ts'
 import { runQueued } from './file-queue.ts'
 import { MissingObjectError, type Content, type ObjectStore, type StoredObject } from './object-store.ts'
+import { open } from '../../../workarounds/file-handles.ts'
 
 /** Files are written to this subdirectory and moved up once complete. */
 const UNFINISHED_DIR = '.unfinished'

@@ -1,4 +1,4 @@
-import { open, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import type { Command } from 'commander'
 import { fileWriteFailure } from '../../../storage/disk-failure.ts'
@@ -10,6 +10,7 @@ import { globalOptions } from '../../global-options.ts'
 import { readIdentities } from '../../backup/key-files.ts'
 import { checkName } from '../../mistakes.ts'
 import { generateIdentity, recipientOf } from '../../../backup/age.ts'
+import { open } from '../../../workarounds/file-handles.ts'
 
 /** `balsa keygen FILE` writes the same file as `age-keygen`, and prints the public key. */
 export function addKeygen(program: Command, { context }: Invocation): void {

@@ -1,0 +1,2 @@
+# `pnpm start` and `pnpm test` install the packages themselves, from npm's lock file.
+verifyDepsBeforeRun: false
