@@ -78,7 +78,7 @@ describe('the packages', { skip: SKIP }, () => {
     cpSync(join(clone, 'test/packages/runners'), runners, { recursive: true })
     await Promise.all([
       fromTarball(),
-      npm(both, 'install', `git+file://${clone}`, ...compilers),
+      npm(both, 'install', '--allow-git=root', `git+file://${clone}`, ...compilers),
       // Without scripts, because Keyv's suite would compile an SQLite that it does not use.
       npm(runners, 'ci', '--ignore-scripts', '--prefer-offline'),
     ])
