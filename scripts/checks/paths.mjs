@@ -221,13 +221,6 @@ export const PATHS = {
     'scripts/lib/bundles.mjs',
     ...HEALTH,
   ],
-  installs: [
-    'test/installs/',
-    ...BUILD,
-    'pnpm-workspace.yaml',
-    'src/workarounds/file-handles.ts',
-    'src/workarounds/second-leveldb.ts',
-  ],
   packages: [
     'test/packages/',
     'examples/',
@@ -243,6 +236,13 @@ export const PATHS = {
     'docs/client.md',
   ],
   'bare-machine': ['campaigns/bare-machine/', '.gitattributes', 'scripts/test.mjs'],
+  installs: [
+    'test/installs/',
+    ...BUILD,
+    'pnpm-workspace.yaml',
+    'src/workarounds/file-handles.ts',
+    'src/workarounds/second-leveldb.ts',
+  ],
   'example-effects': [
     'test/example-effects/',
     'README.md',
