@@ -18,6 +18,7 @@ import { promisify, stripVTControlCharacters } from 'node:util'
 import { clusterFile } from '../cli/support/local-cluster.ts'
 import { deadLinks } from '../docs/links.ts'
 import { freshClone } from '../support/fresh-clone.ts'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { OLDER_PROGRAM, PROGRAM, typedProgram } from './programs.ts'
 
@@ -46,9 +47,7 @@ function filesOf(folder: string): string[] {
     .sort()
 }
 
-const SKIP = registry ? false : 'SKIPPED: npm reaches no registry, so no package was installed or tested'
-
-describe('the packages', { skip: SKIP }, () => {
+describe('the packages', needs('clone', { what: 'an npm registry', isMet: registry }), () => {
   const place = temporaryDirectory()
   const folder = (name: string): string => {
     mkdirSync(join(place, name), { recursive: true })
