@@ -136,7 +136,6 @@ export const PATHS = {
     'src/watch/',
   ],
   'transaction-cost': ['campaigns/transaction-cost/', 'src/kv/'],
-  wine: ['campaigns/wine/', 'src/cli/launch.ts'],
   http2: ['campaigns/http2/', 'src/rpc/'],
   fuzz: [
     'campaigns/fuzz/',
@@ -270,6 +269,7 @@ export const PATHS = {
     'deploy/systemd/',
     'docs/releases.md',
   ],
+  wine: ['campaigns/wine/', 'src/cli/launch.ts'],
   docker: [
     'test/docker/',
     '.ci/docker',
