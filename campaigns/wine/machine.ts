@@ -17,6 +17,7 @@ const ENV = {
   PATH: process.env.PATH,
   WINEPREFIX: join(CACHE, 'prefix'),
   WINEPATH: `Z:${NODE_DIRECTORY.replaceAll('/', '\\')}`,
+  NODE_OPTIONS: `--require "Z:${join(import.meta.dirname, 'no-keep-alive.cjs')}"`,
   WINEDEBUG: '-all',
   // Wine would download Mono and Gecko, and add itself to the desktop's menus. Its mount manager slows every stat.
   WINEDLLOVERRIDES: 'mscoree,mshtml,winemenubuilder.exe,mountmgr.sys=',

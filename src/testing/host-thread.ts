@@ -58,5 +58,12 @@ export class HostThread {
     }
   }
 
-  readonly #removeData = (): void => rmSync(this.#directory, { recursive: true, force: true, maxRetries: 3 })
+  readonly #removeData = (): void => {
+    try {
+      rmSync(this.#directory, { recursive: true, force: true, maxRetries: 3 })
+    } catch (error) {
+      // Windows cannot delete open files, and any process that the test has started inherits LevelDB's.
+      if (process.platform !== 'win32') throw error
+    }
+  }
 }

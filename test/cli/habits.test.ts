@@ -13,6 +13,7 @@ import { promiseOf } from '../../src/client/calls/promise.ts'
 import { dialTls } from '../../src/client/access/credentials.ts'
 import { InvalidArgumentError } from '../../src/common/errors.ts'
 import { readFileSync } from 'node:fs'
+import { resolve } from 'node:path'
 
 function commandsBelow(command: Command): Command[] {
   return command.commands.flatMap((each) => [each, ...commandsBelow(each)])
@@ -183,16 +184,17 @@ describe('error messages', () => {
 
   it("name flags instead of the library's options", async () => {
     assert.equal(
-      await shown(() => dialTls({ ca: '/missing/ca.crt' })),
-      '--tls-ca /missing/ca.crt cannot be read: no such file or directory',
+      await shown(() => dialTls({ ca: resolve('/missing/ca.crt') })),
+      `--tls-ca ${resolve('/missing/ca.crt')} cannot be read: no such file or directory`,
     )
   })
 
   it('word system errors plainly, and name the file once', async () => {
-    const read = (): unknown => readFileSync('/missing/a')
-    assert.equal(await shown(read), '/missing/a: no such file or directory')
+    const path = resolve('/missing/a')
+    const read = (): unknown => readFileSync(path)
+    assert.equal(await shown(read), `${path}: no such file or directory`)
     const cause = await thrownBy(read)
-    const wrapped = new UsageError(`/missing/a cannot be read: ${cause.message}. Check it`, { cause })
-    assert.equal(explain(wrapped).message, '/missing/a cannot be read: no such file or directory. Check it')
+    const wrapped = new UsageError(`${path} cannot be read: ${cause.message}. Check it`, { cause })
+    assert.equal(explain(wrapped).message, `${path} cannot be read: no such file or directory. Check it`)
   })
 })

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { dirname, join, normalize } from 'node:path'
 import { describe, it } from 'node:test'
 
 const DIR = join(import.meta.dirname, '../../src/raft')
 const README = readFileSync(join(DIR, 'README.md'), 'utf8')
-const listed = [...README.matchAll(/^\| \[([\w./-]+)\]\(([\w./-]+)\)/gm)].map((match) => match[2]!)
+const listed = [...README.matchAll(/^\| \[([\w./-]+)\]\(([\w./-]+)\)/gm)].map((match) => normalize(match[2]!))
 
 describe("the core's README", () => {
   it('lists every file in the directory once', () => {

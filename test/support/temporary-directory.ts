@@ -9,8 +9,15 @@ const SYSTEM_DIR = realpathSync.native(tmpdir())
 const ROOT_DIR = mkdtempSync(join(SYSTEM_DIR, 'balsa-test-'))
 // Each subdirectory is private to its owner unless a test opens it up.
 chmodSync(ROOT_DIR, 0o711)
-// A process that is being killed may still write there.
-process.once('exit', () => rmSync(ROOT_DIR, { recursive: true, force: true, maxRetries: 5 }))
+process.once('exit', () => {
+  try {
+    // A process that is being killed may still write there.
+    rmSync(ROOT_DIR, { recursive: true, force: true, maxRetries: 5 })
+  } catch (error) {
+    // Windows cannot delete open files, and a child such as the compiler may have inherited some.
+    if (process.platform !== 'win32') throw error
+  }
+})
 
 /**
  * Creates an empty directory that is removed when this process exits. Tests that use a lot of space may remove it

@@ -221,7 +221,11 @@ describe('a restore directory', () => {
     await writeFile(file, content.subarray(0, -10))
     assert.equal(await fakeWorld().run('restore', file, ...node), 4)
     assert.equal(await fakeWorld().run('restore', file, '--dir', target), 4)
-    assert.deepEqual((await readdir(dir, { recursive: true })).sort(), ['backup', 'outer', join('outer', 'new')])
+    assert.deepEqual((await readdir(dir, { recursive: true })).sort(), [
+      'backup',
+      'outer',
+      join('outer', 'new'),
+    ])
   })
 })
 
