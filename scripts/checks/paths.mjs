@@ -46,7 +46,7 @@ export const PATHS = {
   test: [
     ...['src/', 'api/', 'protos/', 'bench/', 'explore/', 'scripts/', 'deploy/', 'docs/', '**/*.md', ...BUILD],
     ...['.ci/', '.github/', '.gitattributes', '.gitignore', '.dependency-cruiser.mjs', ...IMAGE],
-    ...['test/', `!${SLOW_TESTS}`, ...NO_SUITES],
+    ...['campaigns/wine/', 'test/', `!${SLOW_TESTS}`, ...NO_SUITES],
   ],
   slow: [
     ...['src/', 'protos/', 'deploy/', 'docs/*.md', 'scripts/test.mjs', ...BUILD],
