@@ -29,7 +29,7 @@ jobs:
       # UPDATE_GOLDEN=1 npm test -- test/scripts/checks
       - run: >-
           sudo --preserve-env env "PATH=$PATH" npm run campaign -- all --node ${{ matrix.node }}
-          --skip kubernetes,kubernetes-rollouts,kubernetes-restores,kubernetes-token-rotation --allow-skips test,compat
+          --skip kubernetes,kubernetes-rollouts,kubernetes-restores,kubernetes-token-rotation --allow-skips test,compat,bare-machine,wine
       - if: always()
         uses: actions/upload-artifact@v4
         with:

@@ -34,9 +34,9 @@ process.exitCode = (await tests.closed)[0] ?? 1
 if (!cluster.isRunning()) command.error('failed: npm start exited during the tests')
 cluster.stop()
 await cluster.closed
-// Tests that need a tool are meant to be left out here, whereas a skip would fail the full run.
+// The cluster has printed more since, but the counts must be the last line.
 const counts = tests.lines.findLast((line) => /^\d+ passed, /.test(line))
-if (counts !== undefined) console.log(counts.replace(/\d+ skipped/, '0 skipped'))
+if (counts !== undefined) console.log(counts)
 
 function prepareMachine(): SpawnOptionsWithoutStdio {
   const base = temporaryDirectory()
@@ -83,7 +83,7 @@ function npm(...args: string[]) {
   for (const input of [child.stdout, child.stderr]) {
     createInterface({ input }).on('line', (line) => {
       lines.push(line)
-      console.log(line.replace(/^(\s+)skipped:/, '$1left out:'))
+      console.log(line)
     })
   }
   const isRunning = () => child.exitCode === null && child.signalCode === null

@@ -10,7 +10,7 @@
  * @property {import('./needs.mjs').Need[]} needs
  * @property {Gate} gate
  * @property {boolean} usesOwnNode whether the result is the same whichever Node.js starts it
- * @property {boolean} readsShared whether it skips parts without test data from outside this repository
+ * @property {boolean} maySkip whether it skips parts by design, or without test data from outside this repository
  * @property {boolean} needsCommit whether it refuses a tree with uncommitted changes
  * @property {boolean} isCampaign whether `campaigns` has a program of this name
  * @property {string} [part] what it was narrowed to for a change, in which case `seconds` is only an upper bound
@@ -28,13 +28,13 @@
  * @typedef {'always' | 'if time' | 'share' | 'change' | 'change, last' | 'never'} Gate
  */
 
-/** @typedef {Partial<Pick<Check, 'needs' | 'gate' | 'usesOwnNode' | 'readsShared' | 'needsCommit'>>} Traits */
+/** @typedef {Partial<Pick<Check, 'needs' | 'gate' | 'usesOwnNode' | 'maySkip' | 'needsCommit'>>} Traits */
 
 /** @type {(name: string, seconds: number, summary: string, command: string, traits?: Traits) => Check} */
 function check(name, seconds, summary, command, traits = {}) {
-  const { needs = [], gate = 'share', usesOwnNode = false, readsShared = false, needsCommit = false } = traits
+  const { needs = [], gate = 'share', usesOwnNode = false, maySkip = false, needsCommit = false } = traits
   const isCampaign = `${command} `.startsWith(campaign(`${name} `))
-  return { name, seconds, summary, command, needs, gate, usesOwnNode, readsShared, needsCommit, isCampaign }
+  return { name, seconds, summary, command, needs, gate, usesOwnNode, maySkip, needsCommit, isCampaign }
 }
 
 /** @param {string} args */
@@ -62,7 +62,7 @@ const LIBRARY_TESTS = [
 /** @type {readonly Check[]} */
 // prettier-ignore
 export const CHECKS = [
-  check('test', 315, 'bugs that show quickly, with only Node.js', 'npm test', { gate: 'always', needs: ['age'], readsShared: true }),
+  check('test', 315, 'bugs that show quickly, with only Node.js', 'npm test', { gate: 'always', needs: ['age'], maySkip: true }),
   check('slow', 1056, 'bugs that take real processes or many seeds', 'npm test -- --slow', { gate: 'always', needs: ['helm', 'strace'] }),
   check('released-interfaces', 97, "changes to a release's interfaces", 'npm test -- test/recorded/releases/ --timeout 300', { gate: 'always' }),
   check('verify', 329, 'errors of types, lint, formatting and imports', 'npm run --silent verify', { gate: 'always', usesOwnNode: true }),
@@ -103,18 +103,18 @@ export const CHECKS = [
   check('interop', 90, 'failures with gRPC in Go, Python and JavaScript', campaign('interop'), { needs: ['go'] }),
   check('protos', 120, '.proto files that break a release, or do not compile', campaign('protos'), { gate: 'change', needs: ['go', 'maven'], usesOwnNode: true }),
   check('languages', 400, 'bugs in the examples for Python, Go and grpc-js', campaign('languages'), { gate: 'change', needs: ['go', 'protoc', 'grpcurl'] }),
-  check('compat', 650, 'incompatibilities with other software', campaign('compat'), { needs: ['postgresql', 'nginx', 'haproxy', 'caddy', 'prometheus', 'strace'], readsShared: true }),
+  check('compat', 650, 'incompatibilities with other software', campaign('compat'), { needs: ['postgresql', 'nginx', 'haproxy', 'caddy', 'prometheus', 'strace'], maySkip: true }),
   check('etcd-suites', 1200, "failures in etcd's and Kubernetes' own tests", campaign('compat etcdctl etcd kubernetes'), { gate: 'change', needs: ['go', 'etcd'] }),
   check('node-versions', 45, 'workarounds that a version of Node.js breaks', campaign('node-versions'), { gate: 'never', usesOwnNode: true }),
   check('browser', 80, 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
   check('packages', 205, 'packages and examples that fail once installed', 'npm test -- test/packages examples/ --timeout 400', { gate: 'change, last' }),
-  check('bare-machine', 420, 'tests that need more than Node.js and npm', campaign('bare-machine'), { gate: 'change, last', needsCommit: true }),
+  check('bare-machine', 420, 'tests that need more than Node.js and npm', campaign('bare-machine'), { gate: 'change, last', needsCommit: true, maySkip: true }),
   check('installs', 420, 'failures under npm, pnpm, Yarn, Bun or Deno', 'npm test -- test/installs --timeout 1200', { gate: 'change, last' }),
   check('example-effects', 180, 'examples that repeat or lose work after a fault', 'npm test -- test/example-effects --timeout 900', { gate: 'change' }),
   check('released-examples', 360, "changes in what the last release's examples do", campaign('released-examples'), { gate: 'change' }),
   check('site', 240, 'broken links, search and layout on the website', 'npm test -- test/site --timeout 900', { gate: 'change', needs: ['chromium'], usesOwnNode: true }),
   check('release', 900, 'executables and packages that fail once downloaded', campaign('release'), { gate: 'change, last', needs: ['qemu', 'systemd', 'lintian'], usesOwnNode: true, needsCommit: true }),
-  check('wine', 600, 'tests that fail on Node.js for Windows', campaign('wine'), { gate: 'never', needs: ['wine'], usesOwnNode: true }),
+  check('wine', 600, 'tests that fail on Node.js for Windows', campaign('wine'), { gate: 'never', needs: ['wine'], usesOwnNode: true, maySkip: true }),
   check('docker', 600, 'bugs in the image and the Compose files', 'bash .ci/docker', { gate: 'change, last', needs: ['chromium'], usesOwnNode: true }),
   check('kubernetes', 625, 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,upgrade,lose-majority'), KUBERNETES),
   check('kubernetes-rollouts', 490, 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), KUBERNETES),
@@ -179,8 +179,8 @@ export function timeoutOf({ seconds }) {
 export function nightlyExclusions() {
   const namesOf = (/** @type {Check[]} */ checks) => checks.map(({ name }) => name).join(',')
   const inLab = CHECKS.filter(({ command }) => command.includes(campaign('kubernetes')))
-  const withShared = CHECKS.filter(({ readsShared }) => readsShared)
-  return `--skip ${namesOf(inLab)} --allow-skips ${namesOf(withShared)}`
+  const withSkips = CHECKS.filter(({ maySkip }) => maySkip)
+  return `--skip ${namesOf(inLab)} --allow-skips ${namesOf(withSkips)}`
 }
 
 /** The time for one share, in seconds. A longer check gets a share to itself. */
