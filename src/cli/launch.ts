@@ -49,8 +49,10 @@ export function launchOf([program = '', ...args]: readonly string[], host = THIS
   }
   if (program.toLowerCase() === 'echo') {
     refuse(program, args, INTERPRETED)
-    // After a space, "off" and "/?" would be options.
-    return throughCmd(`echo:${args.join(' ')}`, host)
+    const text = args.join(' ')
+    refuse(program, [text], /^\s*(on|off)\s*$|\/\?/i)
+    // A bare echo prints its setting instead of an empty line.
+    return throughCmd(text.trim() === '' ? 'echo:' : `echo ${text}`, host)
   }
   if (BUILT_IN.test(program))
     throw new NeedsShellError(

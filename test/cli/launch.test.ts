@@ -51,7 +51,7 @@ describe('how a command is started', () => {
     for (const program of ['npm', 'NPM.CMD', 'echo'])
       for (const character of '"%!^&|<>\r\n\x1a')
         assert.throws(() => launchOf([program, 'run', `a${character}b`], host), isRefusal)
-    for (const command of [['npm', 'a b\\'], ['C:\\%OS%\\job'], ['dir']])
+    for (const command of [['npm', 'a b\\'], ['C:\\%OS%\\job'], ['dir'], ['echo', 'off'], ['echo', '/?']])
       assert.throws(() => launchOf(command, host), isRefusal)
   })
 
@@ -86,7 +86,7 @@ describe('a command on Windows', needs('windows'), () => {
   })
 
   it('can be echo', () => {
-    for (const words of [['my', 'turn'], ['off'], []]) {
+    for (const words of [['my', 'turn'], []]) {
       const { program, args, isVerbatim } = launchOf(['echo', ...words])
       const { stdout } = spawnSync(program, args, { windowsVerbatimArguments: isVerbatim, encoding: 'utf8' })
       assert.equal(stdout.trimEnd(), words.join(' '))

@@ -9,8 +9,9 @@ import { ConfigurationError } from '../../src/common/errors.ts'
 import { startNode } from '../../src/server/node.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { needs } from '../support/needs.ts'
 
-describe('a path with unexpanded shell syntax', () => {
+describe('a path with unexpanded shell syntax', needs('posix'), () => {
   const here = process.cwd()
   let folder = ''
   before(() => {

@@ -4,10 +4,11 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { LevelDatabase } from '../../src/storage/level-database.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { needs } from '../support/needs.ts'
 
 const OPTIONS = { createIfMissing: true, writeBufferSize: 1024 ** 2, cacheSize: 1024 ** 2 }
 
-describe('the drive cache', () => {
+describe('the drive cache', needs('posix'), () => {
   it('is flushed after each synced write on macOS, where LevelDB does not flush it', async (t) => {
     const any = await open(process.execPath)
     const sync = t.mock.method(Object.getPrototypeOf(any) as typeof any, 'sync')

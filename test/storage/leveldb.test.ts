@@ -10,6 +10,7 @@ import { decompressSnappy, verifyTable } from '../../src/storage/leveldb/table.t
 import { verifyDatabase } from '../../src/storage/leveldb/verify.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { needs } from '../support/needs.ts'
 
 const OPTIONS = { createIfMissing: true, writeBufferSize: 64 * 1024, cacheSize: 1024 * 1024 }
 
@@ -148,7 +149,7 @@ function read(bytes: Buffer, keep = 100): RecordLog {
   return reader.finish()
 }
 
-describe('a LevelDB database', () => {
+describe('a LevelDB database', needs('posix'), () => {
   let parent = ''
   let count = 0
   before(() => {

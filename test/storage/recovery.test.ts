@@ -25,10 +25,11 @@ import { contentOf, load, replay, type Content } from '../../campaigns/damage/co
 import { append, makeImage } from '../../campaigns/damage/images.ts'
 import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { needs } from '../support/needs.ts'
 
 const CLOCK = systemClock()
 
-describe('recovery', () => {
+describe('recovery', needs('posix'), () => {
   let parent = ''
   let image = ''
   let whole: Content
