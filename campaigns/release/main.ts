@@ -21,7 +21,6 @@ import {
   run,
   statusWhen,
   succeeds,
-  version,
   work,
 } from './machine.ts'
 import { bootObstacle } from './boot.ts'
