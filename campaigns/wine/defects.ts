@@ -11,4 +11,8 @@ export const WINE_DEFECTS: readonly Defect[] = [
     cause: 'a deleted file keeps its name until it is closed',
     tests: ['test/backup/etcd-snapshot/external-sort.test.ts: temporary files › have no name'],
   },
+  {
+    cause: 'the build is made on Linux',
+    tests: ['test/cli/start-up.test.ts: startup of put and get › has bytecode'],
+  },
 ]
