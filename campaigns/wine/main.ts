@@ -40,12 +40,9 @@ function report(output: string): void {
   for (const failure of failures) {
     const defect = WINE_DEFECTS.find(({ tests }) => tests.some((test) => failure.startsWith(test)))
     if (defect === undefined) failed++
-    console.log(defect === undefined ? `failed: ${failure}` : `expected (${defect.cause}): ${failure}`)
+    console.log(defect === undefined ? `failed: ${failure}` : `skipped: ${defect.cause}: ${failure}`)
   }
-  // These can never run here, whereas a skip tells the full run that something should be installed.
-  console.log(
-    `not counted: ${skipped} tests need what Wine lacks, and ${failures.length - failed} hit its defects`,
-  )
-  console.log(`${passed} passed, ${failed} failed, 0 skipped`)
+  for (const line of output.match(/^\s+skipped: .*/gm) ?? []) console.log(line)
+  console.log(`${passed} passed, ${failed} failed, ${Number(skipped) + failures.length - failed} skipped`)
   process.exitCode = failed > 0 || passed === '0' ? 1 : 0
 }

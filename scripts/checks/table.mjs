@@ -109,7 +109,7 @@ export const CHECKS = [
   check('browser', 80, 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
   check('packages', 205, 'packages and examples that fail once installed', 'npm test -- test/packages examples/ --timeout 400', { gate: 'change, last' }),
   check('bare-machine', 420, 'tests that need more than Node.js and npm', campaign('bare-machine'), { gate: 'change, last', needsCommit: true, maySkip: true }),
-  check('installs', 420, 'failures under npm, pnpm, Yarn, Bun or Deno', 'npm test -- test/installs --timeout 1200', { gate: 'change, last' }),
+  check('installs', 420, 'failures under npm, pnpm, Yarn, Bun or Deno', 'npm test -- test/installs --timeout 1200', { gate: 'change, last', usesOwnNode: true }),
   check('example-effects', 180, 'examples that repeat or lose work after a fault', 'npm test -- test/example-effects --timeout 900', { gate: 'change' }),
   check('released-examples', 360, "changes in what the last release's examples do", campaign('released-examples'), { gate: 'change' }),
   check('site', 240, 'broken links, search and layout on the website', 'npm test -- test/site --timeout 900', { gate: 'change', needs: ['chromium'], usesOwnNode: true }),
