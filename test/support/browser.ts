@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import axe from 'axe-core'
 import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core'
-import { type Condition } from './needs.ts'
+import type { Condition } from './needs.ts'
 
 const CHROMIUM =
   process.env.BALSA_CHROMIUM ??

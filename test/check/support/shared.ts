@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import type { AppendInput, AppendOutput } from '../../../src/tools/check/models/append.ts'
 import type { RegisterInput, RegisterOutput } from '../../../src/tools/check/models/register.ts'
 import type { Operation } from '../../../src/tools/check/types.ts'
-import { type Condition } from '../../support/needs.ts'
+import type { Condition } from '../../support/needs.ts'
 
 const SHARED = process.env.BALSA_SHARED ?? fileURLToPath(new URL('../../../../shared', import.meta.url))
 const DIR = join(SHARED, 'data', 'linearizability')

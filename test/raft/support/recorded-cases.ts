@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { type Condition } from '../../support/needs.ts'
+import type { Condition } from '../../support/needs.ts'
 
 const SHARED = process.env['BALSA_SHARED'] ?? join(import.meta.dirname, '../../../../shared')
 
