@@ -8,8 +8,10 @@ import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promi
 import { systemClock } from '../../src/common/clock.ts'
 import { Channel } from '../../src/rpc/channel.ts'
 import { type DialOptions, splitAddress } from '../../src/rpc/dialed-connection.ts'
+import { FrameType, PREFACE } from '../../src/rpc/http2/frames.ts'
 import { CONNECTION_LIMITS } from '../../src/rpc/http2/limits.ts'
 import type { StreamStatus } from '../../src/rpc/message-stream.ts'
+import { OpenConnections } from '../../src/rpc/open-connections.ts'
 import { status } from '../../src/rpc/status.ts'
 import { exchangeMethod } from '../../src/wire/services.ts'
 import { until } from '../support/until.ts'
@@ -231,6 +233,20 @@ for (const [name, { client, server }] of Object.entries(PAIRS)) {
       }
       await released()
       assert.ok(executed > 0 && executed <= possiblyExecuted)
+    })
+
+    it('are admitted only after the greeting', async (t) => {
+      const added = t.mock.method(OpenConnections.prototype, 'add').mock
+      const established = t.mock.method(OpenConnections.prototype, 'established').mock
+      const { address } = await Acceptor.start({ stack: server })
+      const socket = connect(splitAddress(address)).on('error', () => {})
+      closeLater(() => socket.destroy())
+      socket.write(PREFACE)
+      // A connection is added again once its protocol is known.
+      await until('the preface', () => added.callCount() >= 2)
+      assert.equal(established.callCount(), 0)
+      socket.write(Buffer.of(0, 0, 0, FrameType.Settings, 0, 0, 0, 0, 0))
+      await until('the settings', () => established.callCount() > 0)
     })
 
     it('are replaced before their stream ids run out', async () => {

@@ -1,7 +1,7 @@
 import type { MethodDefinition, Server, ServerDuplexStream, ServiceDefinition } from '@grpc/grpc-js'
 import type { Duplex } from 'node:stream'
 import type { ConnectionListener } from '../http2/connection.ts'
-import { ErrorCode, PREFACE } from '../http2/frames.ts'
+import { ErrorCode, FRAME_HEADER_BYTES, PREFACE } from '../http2/frames.ts'
 import type { IncomingConnection, ServerStack } from '../stack.ts'
 import { status } from '../status.ts'
 import { formatTimeout } from '../timeouts.ts'
@@ -58,7 +58,7 @@ class ServerConnection extends GrpcJsConnection<ServerCall> implements IncomingC
     if (declared.length > 0) server.addService(definition, Object.fromEntries(declared))
     // Some methods are in no .proto file, such as the tagged variants of writes.
     for (const path of paths) server.register(path, handle, asBytes, asBytes, 'bidi')
-    socket.once('data', () => listener.ready?.())
+    afterGreeting(socket, () => listener.ready?.())
     // If the port has TLS, the socket has already passed it.
     server
       .createConnectionInjector(grpc.ServerCredentials.createInsecure())
@@ -79,6 +79,17 @@ class ServerConnection extends GrpcJsConnection<ServerCall> implements IncomingC
   protected release(): void {
     this.#server.forceShutdown()
   }
+}
+
+/** grpc-js does not report the client's settings, but it closes a connection that starts with anything else. */
+function afterGreeting(socket: Duplex, greeted: () => void): void {
+  let missingBytes = PREFACE.length + FRAME_HEADER_BYTES
+  socket.on('data', function count(chunk: Buffer) {
+    missingBytes -= chunk.length
+    if (missingBytes > 0) return
+    socket.off('data', count)
+    greeted()
+  })
 }
 
 function reservedFieldsOf(call: Call): Record<string, string> {
