@@ -13,12 +13,12 @@ import { createRequire } from 'node:module'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { compileFunction } from 'node:vm'
-import { Level } from 'level'
+import type { Level } from 'level'
 import { ClassicLevel as SecondLevel } from 'second-level'
 
 interface SecondCopy {
   readonly Level: typeof Level<Uint8Array, Uint8Array>
-  /** Why `Level` is only the first copy again. */
+  /** Why `Level` may be only the first copy again. */
   readonly problem?: string
 }
 
@@ -36,13 +36,14 @@ export const SECOND_COPY = loadSecondCopy()
  * names to one file, which the system loads only once.
  */
 function loadSecondCopy(): SecondCopy {
+  const aliased = SecondLevel as unknown as typeof Level
   try {
     const require = createRequire(import.meta.url)
     const first = createRequire(require.resolve('level')).resolve('classic-level')
     const isShared = identityOf(addonOf(first)) === identityOf(addonOf(require.resolve('second-level')))
-    return { Level: isShared ? loadPrivateCopy(first, tmpdir()) : (SecondLevel as unknown as typeof Level) }
+    return { Level: isShared ? loadPrivateCopy(first, tmpdir()) : aliased }
   } catch (error) {
-    return { Level, problem: (error as Error).message }
+    return { Level: aliased, problem: (error as Error).message }
   }
 }
 
@@ -82,7 +83,7 @@ function copyAddon(addon: string, parent: string): string {
   const bytes = readFileSync(addon)
   const path = join(directory, `${createHash('sha256').update(bytes).digest('hex')}.node`)
   if (!existsSync(path)) createOnce(path, bytes)
-  if (!readFileSync(path).equals(bytes)) throw new Error(`${path} is damaged`)
+  if (!readFileSync(path).equals(bytes)) throw new Error(`${path} is damaged: delete it`)
   return path
 }
 
