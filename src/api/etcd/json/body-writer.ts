@@ -120,7 +120,9 @@ export class BodyWriter {
     let hasRoom = true
     let [bytes, count] = [0, 0]
     // Otherwise Node would make the system call after this turn, where its time is not accounted for.
-    response.cork()
+    // If the response itself is corked, Node.js 22 may never emit `drain`.
+    const output = response.socket ?? response
+    output.cork()
     for (const message of this.#queue) {
       while (bytes < WRITE_BYTES && count < CHUNKS_PER_STEP) {
         const { done, value } = message.chunks.next()
@@ -136,7 +138,7 @@ export class BodyWriter {
     }
     this.steps++
     const drained = hasRoom ? undefined : new Promise<void>((resolve) => (this.#onDrain = resolve))
-    response.uncork()
+    output.uncork()
     return drained === undefined || this.#isClosed ? {} : { drained }
   }
 
