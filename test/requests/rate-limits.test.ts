@@ -32,14 +32,15 @@ function setUp(limits: readonly Partial<RateLimit>[], users: readonly string[] =
     },
   })
   const logger = { warn: (_fields: unknown, message?: unknown): void => void logged.push(message) }
-  const limiter = new RateLimiter({ replica: { accessControl, events: new ReplicaEvents() }, clock, logger })
+  const replica = { accessControl, events: new ReplicaEvents() }
+  const limiter = new RateLimiter({ replica, clock, logger })
   /** Returns how many of `count` requests pass. */
   const send = (count: number, address = CALLER.address, user?: string): number =>
     Array.from({ length: count }).filter(() => {
       const account = limiter.accountOf({ address }, user)
       return account === undefined || limiter.admit(account, 10)
     }).length
-  return { clock, limiter, logged, send }
+  return { clock, limiter, logged, replica, send }
 }
 
 describe('the rate limiter', () => {
@@ -52,6 +53,13 @@ describe('the rate limiter', () => {
     clock.pass(60_000)
     assert.equal(send(30), 10)
     assert.deepEqual(limiter.exceeded, { enforce: 65, log: 0 })
+  })
+
+  it('reports a new limit before the next tick', () => {
+    const { limiter, replica } = setUp([])
+    assert.equal(limiter.hasLimits, false)
+    replica.accessControl = setUp([{ requestsPerSecond: 10 }]).replica.accessControl
+    assert.equal(limiter.hasLimits, true)
   })
 
   it('refuses requests until a large response is paid for', () => {

@@ -53,6 +53,12 @@ export class RateLimiter {
     deps.replica.events.ticked.observe(this.#refresh)
   }
 
+  /** Like `isActive`, but includes a limit that was set since the last tick. */
+  get hasLimits(): boolean {
+    this.#refresh()
+    return this.isActive
+  }
+
   readonly #refresh = (): void => {
     const { accessControl } = this.#deps.replica
     if (accessControl === this.#accessControl) return

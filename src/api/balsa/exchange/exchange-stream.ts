@@ -60,7 +60,7 @@ export class ExchangeStream implements IncomingListener {
     const { id: nodeId, replica } = this.#host
     const [leader, members] = [replica.leaderHint(), replica.memberChanges.clientAddresses()]
     const { cluster, isStale } = replica
-    const hasNoRateLimits = !this.#host.admission.limiter.isActive
+    const hasNoRateLimits = !this.#host.admission.limiter.hasLimits
     this.#responder.send(
       encodeServerHello({ protocol, ...cluster, nodeId, leader, members, isStale, hasNoRateLimits }),
     )
