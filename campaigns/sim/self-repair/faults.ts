@@ -52,8 +52,9 @@ function addUnprovenFounders(world: World): void {
   const { leaders, shadows } = world.invariants
   for (const id of founders)
     if (leaders.size > 0 && shadows.get(id)!.durableTerm === 0) world.lostDisks.add(world.node(id))
-  // So does one that is still catching up after it was replaced for that reason.
-  for (const { configuration } of world.leaderNode?.replica?.core.view().configurations ?? [])
+  // So does one that is still catching up after it was replaced for that reason. Without a leader, any node may
+  // hold the configuration that will count.
+  for (const { configuration } of world.leaderNode?.replica?.core.view().configurations ?? shadows.values())
     for (const id of configuration.learners) if (founders.includes(id)) world.lostDisks.add(world.node(id))
 }
 
