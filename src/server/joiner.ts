@@ -46,6 +46,8 @@ const SLOW_RETRY_MS = 5000
 /** How long a node with only `--join` tries to reach the cluster, which may be electing a leader, in milliseconds. */
 const DISCOVERY_TIMEOUT_MS = 30_000
 
+const NOT_A_MEMBER = 'this node is not a member: to add it, restart it with an empty data directory'
+
 const OTHER_CLUSTER =
   "this node's data belongs to a different cluster than the one at --join. If that one was recovered, " +
   'restored or installed anew, stop this node, move its data directory away, and start it again'
@@ -230,7 +232,7 @@ export class Joiner {
       cluster: compareCluster(cluster, standing),
       isConnected: own?.connected ?? false,
       hasLeader: standing.hasLeader,
-      isNew: attempt.isNew,
+      isNew: attempt.isNew || (own === undefined && wasNeverAdded(standing.identity, cluster)),
     })
     switch (action.type) {
       case 'restart':
@@ -243,6 +245,7 @@ export class Joiner {
         attempt.isNew = false
         break
       case 'stay':
+        if (own === undefined) this.#log('warn', NOT_A_MEMBER)
         break
     }
     await this.#becomeVoterIfWanted(own, attempt)
@@ -379,6 +382,14 @@ function purposeOf({ joined }: DirectoryIdentity): EmptyDirectory {
 
 function directoryOf({ identity, isEmpty }: Standing): MembershipFacts['directory'] {
   return isEmpty ? purposeOf(identity) : 'used'
+}
+
+/**
+ * A leader sends entries to a new node before its addition is committed, and may then fail. That leaves a used directory,
+ * like that of a removed node. But nothing was removed if the members have not changed since the directory was created.
+ */
+function wasNeverAdded({ joinedIndex }: DirectoryIdentity, { configurationIndex }: MembersResponse): boolean {
+  return joinedIndex !== undefined && joinedIndex === configurationIndex
 }
 
 function compareCluster(cluster: MembersResponse, own: Standing): MembershipFacts['cluster'] {

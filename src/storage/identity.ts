@@ -30,6 +30,8 @@ export interface DirectoryIdentity {
   readonly nodeId: NodeId
   /** The cluster's configuration when this node joined. Undefined if the node is a founder. */
   readonly joined: Configuration | undefined
+  /** The index of that configuration. Releases before 0.5.0 neither write nor read it. */
+  readonly joinedIndex?: number
   /**
    * True if the directory was turned into a new single-node cluster. Its configured founders are still the old
    * cluster's.
@@ -42,10 +44,12 @@ export interface DirectoryIdentity {
 /** The cluster that a new node will join, as described by one of its members. */
 export interface ClusterToJoin extends Pick<DirectoryIdentity, 'clusterName' | 'clusterId'> {
   readonly configuration: Configuration
+  readonly configurationIndex?: number | undefined
 }
 
 /** Extracts what a new node needs to know about a cluster from the leader's response. */
-export function clusterToJoin({ clusterId, clusterName, members }: MembersResponse): ClusterToJoin {
+export function clusterToJoin(response: MembersResponse): ClusterToJoin {
+  const { clusterId, clusterName, configurationIndex, members } = response
   const idsOf = (voters: boolean): NodeId[] =>
     members.filter(({ voter }) => voter === voters).map(({ id }) => id)
   const contacts = members.map(({ id, peerAddress, clientAddress }) => {
@@ -55,6 +59,7 @@ export function clusterToJoin({ clusterId, clusterName, members }: MembersRespon
     clusterId,
     clusterName,
     configuration: configurationOf(idsOf(true), idsOf(false), new Map(contacts)),
+    configurationIndex,
   }
 }
 
@@ -100,6 +105,7 @@ export function newIdentity(
     clusterId: (toJoin ?? founded).clusterId,
     members: Object.freeze(sorted(ids)),
     joined: toJoin?.configuration,
+    ...(toJoin?.configurationIndex !== undefined && { joinedIndex: toJoin.configurationIndex }),
     alone: false,
     nodeId,
     incarnation,
@@ -265,6 +271,7 @@ function parseIdentity(value: unknown): DirectoryIdentity | undefined {
     incarnation,
     clusterId: Buffer.from(clusterId, 'hex'),
     joined: typeof joined === 'string' ? configurationCodec.decode(Buffer.from(joined, 'base64')) : undefined,
+    ...(typeof value.joinedIndex === 'number' && { joinedIndex: value.joinedIndex }),
     alone: alone === true,
   })
 }

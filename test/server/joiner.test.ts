@@ -26,6 +26,7 @@ class Fixture {
   learned: string[] = []
   readonly logged: string[] = []
   readonly joiner: Joiner
+  members = IDS
   voters = IDS
   connected = ['n2', 'n3']
   /** The leader's history, and that of n1. */
@@ -39,9 +40,9 @@ class Fixture {
   /** The identity in the hello of a node at a learned address. */
   identity: Uint8Array | undefined
 
-  constructor(join = 'n2:7001,n3:7001') {
+  constructor(join = 'n2:7001,n3:7001', selfRepair = 'on') {
     const peers = IDS.map((id) => `${id}=${id}:8001`).join(',')
-    const { config } = resolveConfig({ flags: { id: 'n1', peers, join, selfRepair: 'on' } })
+    const { config } = resolveConfig({ flags: { id: 'n1', peers, join, selfRepair } })
     const log = (fields: { reason?: string } | string, message?: string): void =>
       void this.logged.push(typeof fields === 'string' ? fields : `${message}: ${fields.reason}`)
     const connector: JoinerDeps['connector'] = {
@@ -76,7 +77,7 @@ class Fixture {
   }
 
   #members(): MembersResponse {
-    const members = IDS.map((id) => ({
+    const members = this.members.map((id) => ({
       id,
       peerAddress: `${id}:8001`,
       clientAddress: `${id}:7001`,
@@ -134,6 +135,25 @@ describe('Joiner', () => {
     await fixture.clock.settle()
     assert.deepEqual(fixture.learned, IDS)
   })
+
+  for (const [situation, configurationIndex, members, asksAgain] of [
+    ['its addition was lost with the leader', 7, ['n2', 'n3'], true],
+    ['it was removed', 12, ['n2', 'n3'], false],
+    ['it is a member', 7, IDS, false],
+  ] as const)
+    it(`${asksAgain ? 'asks' : 'does not ask'} to be added after a restart if ${situation}`, async () => {
+      const fixture = new Fixture(undefined, 'off')
+      const actions: string[] = []
+      fixture.change = (action) => void actions.push(action)
+      fixture.members = [...members]
+      fixture.own.isEmpty = false
+      fixture.history = { configurationIndex: 7 }
+      fixture.join()
+      fixture.history = { configurationIndex }
+      await fixture.clock.advance(5000)
+      assert.equal(actions.includes('learner'), asksAgain)
+      assert.equal(/is not a member/.test(fixture.logged.join()), situation === 'it was removed')
+    })
 
   it('keeps damaged data in place while the leader has no majority without this node', async () => {
     const fixture = new Fixture()
