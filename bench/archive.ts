@@ -88,7 +88,7 @@ async function measureSteadyLoad(cluster: BalsaCluster): Promise<string> {
     await sleep(Math.max(0, startedAt + 100 * burst - performance.now()))
   }
   const percent = (100 * (cpuMs() - before)) / (performance.now() - startedAt)
-  return `${percent.toFixed(1)}% of a core, maximum lag ${lagMs} ms`
+  return `${percent.toFixed(1)}% of a core${lagMs > 0 ? `, maximum lag ${lagMs} ms` : ''}`
 }
 
 /** Processes the keys `key/0`, `key/1`, and so on, several batches at a time. */

@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
-import { runInNewContext } from 'node:vm'
 import { pino } from 'pino'
 import { BalsaClient } from '../src/index.ts'
 import { resolveConfig, startNode } from '../src/server/index.ts'
+import { processHeap } from '../src/workarounds/garbage-limit.ts'
 
 const KEY_BYTES = 35
 const BATCH = 1000
@@ -27,6 +27,8 @@ export interface KeyMemory {
   readonly keyBytes: number
   /** V8's heap and array buffers, after garbage collection. */
   readonly bytesPerKey: number
+  /** The longest of three forced collections, with both sets of keys. */
+  readonly collectionMs: number
 }
 
 /**
@@ -40,10 +42,11 @@ export async function measureKeyMemory(keys: number): Promise<KeyMemory> {
   try {
     await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 60_000 })
     await write(client, 0, keys)
-    const before = await retainedBytes(client)
+    const before = await collect(client)
     await write(client, keys, 2 * keys)
-    const bytesPerKey = Math.round(((await retainedBytes(client)) - before) / keys)
-    return { keys, keyBytes: KEY_BYTES, bytesPerKey }
+    const { retainedBytes, collectionMs } = await collect(client)
+    const bytesPerKey = Math.round((retainedBytes - before.retainedBytes) / keys)
+    return { keys, keyBytes: KEY_BYTES, bytesPerKey, collectionMs }
   } finally {
     await node.stop()
     await rm(data, { recursive: true })
@@ -59,18 +62,20 @@ async function write(client: BalsaClient, from: number, to: number): Promise<voi
   }
 }
 
-async function retainedBytes(client: BalsaClient): Promise<number> {
+async function collect(client: BalsaClient): Promise<{ retainedBytes: number; collectionMs: number }> {
   const status = async () => (await client.status()).nodes[0]!
   const { lastApplied } = await status()
   while ((await status()).checkpointIndex! < lastApplied!) await sleep(100)
 
-  setFlagsFromString('--expose-gc')
-  const collect = runInNewContext('gc') as () => void
+  const heap = processHeap(setFlagsFromString)
+  let collectionMs = 0
   // Array buffers are freed in the background, after the collection that finds them.
   for (let i = 0; i < 3; i++) {
-    collect()
+    const startedAt = performance.now()
+    heap.collect()
+    collectionMs = Math.max(collectionMs, Math.round(performance.now() - startedAt))
     await sleep(200)
   }
   const { heapUsed, arrayBuffers } = process.memoryUsage()
-  return heapUsed + arrayBuffers
+  return { retainedBytes: heapUsed + arrayBuffers, collectionMs }
 }

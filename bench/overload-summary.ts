@@ -2,10 +2,17 @@
 export interface Summary {
   readonly name: string
   readonly title: string
-  /** The worst of the well-behaved clients. Undefined if the scenario did not finish. */
-  readonly p99Ms?: number | undefined
-  readonly peakMiB: number
+  /** Undefined if the scenario failed, other than by being slow. */
+  readonly figures?: Figures | undefined
   /** Whether the memory limit was enforced. */
   readonly cgroup: boolean
   readonly problems: readonly string[]
+}
+
+/** Latencies are the worst of the well-behaved clients. */
+interface Figures {
+  readonly p99Ms: number
+  readonly staleP99Ms: number
+  readonly peakMiB: number
+  readonly heavy: { readonly outcome: string; readonly seconds: number }
 }

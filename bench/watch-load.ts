@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { DialedConnection } from '../src/rpc/dialed-connection.ts'
 import type { Api, Cluster } from './clusters/cluster.ts'
+import { requireNone } from './failed-run.ts'
 import { usageOf } from './processes.ts'
 import { percentileOf } from './statistics.ts'
 import { put, WATCH_CLIENTS, type WatchListener } from './watch-clients.ts'
@@ -31,9 +32,6 @@ export interface WatchBenchResult {
   readonly p99: number
   readonly max: number
   readonly events: number
-  readonly missing: number
-  /** Events that arrived again, or at the wrong watch. */
-  readonly unexpected: number
   /** Includes the puts. */
   readonly cpuMicrosecondsPerEvent: number
   /** The growth of the resident set from opening the watches. */
@@ -53,7 +51,10 @@ const STALL_MS = 10_000
 const CLOSING_MS = 1000
 const UNWATCHED_KEY = Buffer.from('unwatched')
 
-/** Puts at the leader, and watches on a follower if there is one. */
+/**
+ * Puts at the leader, and watches on a follower if there is one.
+ * @throws Error unless every event arrives exactly once
+ */
 export async function measureWatchOf(
   system: Cluster,
   load: WatchLoad,
@@ -103,6 +104,8 @@ export async function measureWatchOf(
   await Promise.all(Array.from({ length: BURST_IN_FLIGHT }, putRest))
   await watchers.waitForPuts(next)
   const burstMs = performance.now() - burstAt
+  requireNone(watchers.arrivals.length - watchers.received, `events of ${system.name} were missing`)
+  requireNone(watchers.unexpected, `events of ${system.name} arrived again, or at the wrong watch`)
 
   report('closing all connections')
   watchers[Symbol.dispose]()
@@ -120,8 +123,6 @@ export async function measureWatchOf(
     p99: percentileOf(latencies, 99),
     max: percentileOf(latencies, 100),
     events: latencies.length,
-    missing: watchers.arrivals.length - watchers.received,
-    unexpected: watchers.unexpected,
     cpuMicrosecondsPerEvent: (cpuMs * 1000) / latencies.length,
     kilobytesPerWatch: (opened.rssBytes - empty.rssBytes) / watches / 1024,
     openMs: startedAt - openedFrom,

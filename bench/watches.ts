@@ -12,6 +12,7 @@ interface Options extends WatchLoad {
   readonly api: readonly Api[]
   readonly nodes: number
   readonly goal: number
+  readonly latencyCheck: boolean
   readonly basePort: number
   readonly etcd?: boolean
   readonly json?: boolean
@@ -22,7 +23,7 @@ const APIS: Api[] = ['balsa', 'etcd']
 const program = new Command('npm run bench -- watches')
   .description(
     'Measure event delivery to many watches on one node, from the time at which each put is due. Exits with ' +
-      'code 1 unless Balsa delivers every event exactly once and meets --goal.',
+      'code 1 if Balsa misses --goal. Fails without figures unless every event arrives exactly once.',
   )
   .option('--watches <n>', 'number of watches; half watch a key, and half a prefix', wholeNumber, 100_000)
   .option('--connections <n>', 'number of connections that share the watches', wholeNumber, 1000)
@@ -32,6 +33,7 @@ const program = new Command('npm run bench -- watches')
   .option('--warm-up <s>', 'warm-up in seconds', wholeNumber, 2)
   .option('--seconds <s>', 'duration of each measurement in seconds', wholeNumber, 10)
   .option('--goal <ms>', 'maximum latency at the 99th percentile', wholeNumber, 50)
+  .option('--no-latency-check', 'ignore --goal')
   .option('--api <list>', "Balsa's APIs to measure: balsa, etcd", listOf(oneOf(APIS)), APIS)
   .option('--nodes <n>', 'number of nodes; with several, the watches are on a follower', wholeNumber, 1)
   .option('--etcd', 'also measure etcd (set ETCD to choose the binary)')
@@ -57,14 +59,13 @@ async function bench(options: Options): Promise<void> {
     await using balsa = await startBalsa({ nodes, basePort, api })
     results.push(await measureWatchOf(balsa, options, log))
   }
-  const misses = results.filter(({ p99, missing, unexpected }) => p99 > goal || missing + unexpected > 0)
+  const misses = results.filter(({ p99 }) => options.latencyCheck && p99 > goal)
   try {
     if (options.etcd) results.push(await measureEtcd(options))
   } finally {
     console.log(options.json ? results.map((each) => JSON.stringify(each)).join('\n') : watchTable(results))
   }
-  for (const { api } of misses)
-    log(`the ${api} API missed the goal: every event once, and p99 within ${goal} ms`)
+  for (const { api } of misses) log(`the ${api} API missed the goal: p99 within ${goal} ms`)
   if (misses.length > 0) process.exitCode = 1
 }
 

@@ -1,15 +1,16 @@
-import { execFileSync } from 'node:child_process'
-import { existsSync, readFileSync, statfsSync } from 'node:fs'
+import { execFileSync, spawnSync } from 'node:child_process'
+import { existsSync, statfsSync } from 'node:fs'
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { availableParallelism, cpus, tmpdir, totalmem } from 'node:os'
 import { join, resolve } from 'node:path'
-import { Command, InvalidArgumentError } from 'commander'
-import { addContestant } from '../etcd/contestants.ts'
-import { checkPrerequisites } from '../etcd/preconditions.ts'
+import { Command } from 'commander'
+import { provide } from '../../scripts/checks/needs.mjs'
+import { canDropPackets } from '../clusters/packet-loss.ts'
+import { checkPrerequisites, PROGRAMS } from '../etcd/preconditions.ts'
 import { listOf, oneOf } from '../option-parsers.ts'
 import { formatted, missingBlocks, type Origin, withSection } from './page.ts'
 import { Programs, ROOT } from './programs.ts'
-import { type Measurement, type Release, type Section, SECTIONS } from './sections.ts'
+import { type Measurement, type Section, SECTIONS } from './sections.ts'
 
 const PAGE = 'docs/performance.md'
 const OUTPUT_DIR = '.cache/bench'
@@ -27,7 +28,6 @@ const NAMES = SECTIONS.map(({ name }) => name)
 
 interface Options {
   readonly only?: readonly string[]
-  readonly previous?: Release
   readonly dir: string
   readonly quick: boolean
 }
@@ -35,14 +35,9 @@ interface Options {
 const program = new Command('npm run bench -- all')
   .description(
     `Measure every figure of ${PAGE}, and rewrite its tables. This takes about ` +
-      `${Math.round(secondsOf(SECTIONS) / 60)} minutes, and requires Linux, an idle machine, etcd ($ETCD), Go and h2load.`,
+      `${Math.round(secondsOf(SECTIONS) / 60)} minutes, and requires an idle Linux machine. It installs the tools that it lacks; see bench/README.md.`,
   )
   .option('--only <list>', `sections to measure, of ${NAMES.join(', ')}`, listOf(oneOf(NAMES)))
-  .option(
-    '--previous <dir>',
-    'add a checkout of the previous release to the duel and the regions; build it with this version of Node.js',
-    releaseIn,
-  )
   .option('--dir <dir>', 'directory for temporary data; must be on disk', fromCaller, tmpdir())
   .option('--quick', 'try it out with tiny sizes, and print the tables instead of saving them', false)
   .addHelpText('after', `\nThe benchmarks' own results are kept in ${OUTPUT_DIR}.`)
@@ -53,6 +48,7 @@ await program.parseAsync()
 async function main(options: Options): Promise<void> {
   const sections = SECTIONS.filter(({ name }) => options.only?.includes(name) ?? true)
   const problems = await problemsOf(sections, options)
+  if (problems.length === 0) problems.push(...provideTools(sections))
   if (problems.length > 0) program.error(problems.join('\n\n'))
   // Unlike HEAD, this stays the same when the page is committed between two runs.
   const origin = { commit: git('log', '-1', '--format=%H', '--', ...CODE).slice(0, 8), node: process.version }
@@ -66,7 +62,10 @@ async function main(options: Options): Promise<void> {
     const left = options.quick ? '' : `, about ${clock(secondsOf(sections.slice(i)))} left`
     log(`${section.name}: section ${i + 1} of ${sections.length}${left}`)
     try {
-      await save(section.name, await measure(section, options, interruption.signal), origin, options)
+      const measured = await measure(section, options, interruption.signal)
+      await save(section.name, measured, origin, options)
+      if (measured.failedRows?.length)
+        throw new Error(`the table shows that Balsa failed in ${measured.failedRows.join(', ')}`)
       unfinished.delete(section.name)
       log(`${section.name}: ${options.quick ? 'done' : `saved in ${PAGE}`}`)
     } catch (error) {
@@ -82,8 +81,7 @@ async function main(options: Options): Promise<void> {
 async function problemsOf(sections: readonly Section[], { dir, quick }: Options): Promise<string[]> {
   if (process.platform !== 'linux') return ['These benchmarks require Linux.']
   if (!existsSync(dir)) return [`${dir} does not exist. Create it, or choose another --dir.`]
-  const needsEtcd = sections.some((section) => section.needsEtcd)
-  const problems = [await checkPrerequisites(dir, needsEtcd ? ['etcd', 'h2load'] : [])]
+  const problems = [await checkPrerequisites(dir, [])]
 
   const needed = SPARE_DISK_BYTES + (quick ? 0 : Math.max(...sections.map(({ diskBytes = 0 }) => diskBytes)))
   const { bavail, bsize } = statfsSync(dir)
@@ -102,8 +100,20 @@ async function problemsOf(sections: readonly Section[], { dir, quick }: Options)
   return problems.filter((problem) => problem !== undefined)
 }
 
+/** Installs the sections' tools before anything is measured, and describes what is still missing. */
+function provideTools(sections: readonly Section[]): string[] {
+  const tools = [...new Set(sections.flatMap(({ needs = [] }) => needs))]
+  Object.assign(process.env, provide(tools, process.env))
+  const problems = tools
+    .filter((tool) => spawnSync(tool === 'etcd' ? PROGRAMS.etcd.file : tool, ['--version']).error)
+    .map((tool) => `Put ${tool} on the PATH, or choose other sections with --only.`)
+  if (sections.some(({ dropsPackets }) => dropsPackets) && !canDropPackets())
+    problems.push('Packet loss requires ip, iptables and permission to run `unshare --map-root-user --net`.')
+  return problems
+}
+
 async function measure(section: Section, options: Options, signal: AbortSignal): Promise<Measurement> {
-  const { quick, previous } = options
+  const { quick } = options
   const outputFile = join(ROOT, OUTPUT_DIR, `${section.name}${quick ? '-quick' : ''}.jsonl`)
   await mkdir(join(ROOT, OUTPUT_DIR), { recursive: true })
   await writeFile(outputFile, '')
@@ -115,7 +125,7 @@ async function measure(section: Section, options: Options, signal: AbortSignal):
       const seconds = TIMEOUT_FACTOR * section.seconds
       setTimeout(() => reject(new Error(`timed out after ${seconds} s`)), seconds * 1000).unref()
       signal.addEventListener('abort', () => reject(signal.reason))
-      section.measure({ programs, quick, previous }).then(resolve, reject)
+      section.measure({ programs, quick }).then(resolve, reject)
     })
   } finally {
     // Nodes that are still exiting may create files. That must not cost a finished measurement.
@@ -139,17 +149,6 @@ function hardware(): string {
       ?.model.replace(/\((R|TM)\)/g, '')
       .replace(/\s+/g, ' ') ?? 'unknown'
   return `${availableParallelism()} cores (${model}) and ${Math.round(totalmem() / 2 ** 30)} GiB of memory`
-}
-
-/** @throws InvalidArgumentError unless the directory is a built checkout */
-function releaseIn(path: string): Release {
-  const dir = fromCaller(path)
-  const manifest = join(dir, 'package.json')
-  if (!existsSync(manifest)) throw new InvalidArgumentError(`${dir} is not a checkout of Balsa.`)
-  if (/\s/.test(dir)) throw new InvalidArgumentError('The duel does not support spaces in this path.')
-  const { version } = JSON.parse(readFileSync(manifest, 'utf8')) as { version: string }
-  addContestant(`${version}=${dir}`)
-  return { version, dir }
 }
 
 /** npm runs scripts in the package's directory, and INIT_CWD is where the user typed the command. */

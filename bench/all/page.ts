@@ -10,8 +10,8 @@ export interface Origin {
 /** The block that states the commit, the Node.js version and the hardware. */
 const STAMP = 'measured'
 
-/** Matches `<!--NAME-->…<!--/NAME-->`. Once a block is filled, its first marker is `<!--NAME:COMMIT:NODE-->`. */
-const BLOCK = /<!--([a-z]+)(?::(\w+):(\S+?))?-->.*?<!--\/\1-->/gs
+/** Matches `<!--NAME-->…<!--/NAME-->`. While sections differ in origin, the first marker is `<!--NAME:COMMIT:NODE-->`. */
+const BLOCK = /<!--([a-z]+)(?::(\w+):(\S+?))?-->(.*?)<!--\/\1-->/gs
 
 /** Returns the blocks that the page lacks, of those that are needed to save these sections. */
 export function missingBlocks(page: string, sections: readonly string[]): string[] {
@@ -32,8 +32,25 @@ export function withSection(
   const [missing] = missingBlocks(page, [section.name])
   if (missing !== undefined)
     throw new Error(`the page has no markers <!--${missing}--> and <!--/${missing}-->`)
-  const filled = withBlock(page, section.name, section.markdown, `:${commit}:${node}`)
-  return withBlock(filled, STAMP, `Measured on ${originsOf(filled)}. The machine has ${hardware}.`)
+  const filled = withBlock(withOriginsMarked(page), section.name, section.markdown, `:${commit}:${node}`)
+  const origins = originsOf(filled)
+  const stamped = withBlock(
+    filled,
+    STAMP,
+    `Measured on ${origins.join(', and on ')}. The machine has ${hardware}.`,
+  )
+  return origins.length === 1 ? stamped.replaceAll(`:${commit}:${node}-->`, '-->') : stamped
+}
+
+/** A page with one origin names it only in the stamp. This copies it to the marker of each filled block. */
+function withOriginsMarked(page: string): string {
+  const [, commit, node] = /^Measured on commit (\w+) with Node\.js (\S+)\. /m.exec(page) ?? []
+  if (commit === undefined) return page
+  return page.replace(BLOCK, (block, name: string, _commit, _node, content: string) =>
+    name === STAMP || content.trim() === ''
+      ? block
+      : `<!--${name}:${commit}:v${node}-->${content}<!--/${name}-->`,
+  )
 }
 
 function withBlock(page: string, name: string, markdown: string, suffix = ''): string {
@@ -43,16 +60,16 @@ function withBlock(page: string, name: string, markdown: string, suffix = ''): s
 }
 
 /** Names the sections too if they differ, so that a partial run cannot claim older figures for its commit. */
-function originsOf(page: string): string {
+function originsOf(page: string): string[] {
   const origins = new Map<string, string[]>()
   for (const [, name, commit, node] of page.matchAll(BLOCK)) {
     if (commit === undefined) continue
     const origin = `commit ${commit} with Node.js ${node!.replace(/^v/, '')}`
     origins.set(origin, [...(origins.get(origin) ?? []), name!])
   }
-  return [...origins]
-    .map(([origin, names]) => (origins.size === 1 ? origin : `${origin} (${names.join(', ')})`))
-    .join(', and on ')
+  return [...origins].map(([origin, names]) =>
+    origins.size === 1 ? origin : `${origin} (${names.join(', ')})`,
+  )
 }
 
 /** A Markdown table. The first column is aligned to the left, and the others to the right. */

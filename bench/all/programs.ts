@@ -52,6 +52,13 @@ export class Programs implements AsyncDisposable {
     return lines.map((line) => JSON.parse(line) as T)
   }
 
+  /** Like `run`, for a benchmark that prints one object. */
+  async runForOne<T>(file: string, args: readonly string[]): Promise<T> {
+    const results = await this.run<T>(file, args)
+    if (results.length !== 1) throw new Error(`${file} printed ${results.length} results instead of one`)
+    return results[0]!
+  }
+
   /** Starts `balsa cluster start --relay` on free ports, and returns its directory once it serves. */
   startCluster(): Promise<string> {
     const dir = join(this.#dir, 'cluster')

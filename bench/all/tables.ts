@@ -7,6 +7,7 @@ import type { Row } from '../measure.ts'
 import type { Summary } from '../overload-summary.ts'
 import { mediansOf } from '../rounds.ts'
 import { formatNumber, spreadOf } from '../statistics.ts'
+import type { WatchBenchResult } from '../watch-load.ts'
 import { markdownTable } from './page.ts'
 
 /** The fields of a line from `npm run bench -- large --json` that the page uses. */
@@ -17,7 +18,9 @@ export interface LargeStep {
   readonly memoryLimitMb: number
   readonly seconds?: number
   readonly diskMb?: number
-  readonly nodeAnonymousMb: number
+  readonly keysPerSecond?: number
+  readonly nodeAnonymousMb?: number
+  readonly longestPauseMs?: number
 }
 
 export type Duel = ReturnType<Scoreboard['toJSON']>
@@ -62,17 +65,10 @@ const FAULTS = Object.freeze({
   'kill all, start all': 'Kill and restart all nodes',
 })
 
-/** @param previous the label of another build in the duel, which is its version */
-export function duelTable(
-  { rows, warnings }: Duel,
-  etcdVersion: string,
-  previous?: string,
-  names = DUEL_ROWS,
-): string {
+export function duelTable({ rows, warnings }: Duel, etcdVersion: string, names = DUEL_ROWS): string {
   const columns = [
     { label: BASELINE, title: `etcd ${etcdVersion}` },
     { label: THIS_CHECKOUT.label, title: 'Balsa' },
-    ...(previous === undefined ? [] : [{ label: previous, title: `Balsa ${previous}` }]),
   ]
   const body = Object.entries(names).map(([start, name]) => {
     const [, scores] = Object.entries(rows).find(([row]) => row.startsWith(start)) ?? []
@@ -101,62 +97,124 @@ export function failoverTable(outcomes: readonly Outcome[]): string {
   const rows = Object.entries(FAULTS).map(([round, name]) => [
     name,
     whole(spreadOf(find(outcomes, { round }).gaps).median),
+    whole(find(outcomes, { round }).failed),
   ])
-  return markdownTable(['Fault', 'Median downtime (ms)'], rows)
+  return markdownTable(['Fault', 'Median downtime (ms)', 'Failed puts'], rows)
 }
 
-export function overloadTable(summaries: readonly Summary[], ofEtcd: readonly Summary[]): string {
-  const cellsOf = ({ p99Ms, peakMiB, problems }: Summary): string[] =>
-    problems.length > 0 || p99Ms === undefined
-      ? ['failed', '', problems[0] ?? 'did not finish']
-      : [whole(p99Ms), whole(peakMiB), 'none']
-  const rows = summaries.map((summary) => {
-    const etcd = ofEtcd.find(({ name }) => name === summary.name)
-    return [summary.title, ...cellsOf(summary), ...(etcd ? cellsOf(etcd) : ['', '', 'not run'])]
-  })
-  const rest = ['Memory (MiB)', 'First failure']
-  const table = markdownTable(['Heavy client', 'Balsa: p99 (ms)', ...rest, 'etcd: p99 (ms)', ...rest], rows)
+/** Turns the rows of a grid into columns. */
+export function transposedTable(grid: readonly (readonly string[])[]): string {
+  const [head, ...rows] = grid[0]!.map((_, i) => grid.map((cells) => cells[i]!))
+  return markdownTable(head!, rows)
+}
+
+export function overloadTable(summaries: readonly Summary[], ofEtcd?: readonly Summary[]): string {
+  const cellsOf = (summary: Summary | undefined): string[] => {
+    if (summary === undefined) return ['not run', '']
+    const { figures, problems } = summary
+    return figures ? [whole(figures.p99Ms), whole(figures.peakMiB)] : [`failed: ${problems[0]}`, '']
+  }
+  const systems = Object.entries({ Balsa: summaries, ...(ofEtcd && { etcd: ofEtcd }) })
+  const table = markdownTable(
+    ['Heavy client', ...systems.flatMap(([system]) => [`${system}: p99 (ms)`, 'Memory (MiB)'])],
+    summaries.map(({ name, title }) => [
+      title,
+      ...systems.flatMap(([, all]) => cellsOf(all.find((each) => each.name === name))),
+    ]),
+  )
   if (summaries.every(({ cgroup }) => cgroup)) return table
   return `${table}\n\nIn this run, the nodes knew their memory limit, but no cgroup enforced it.`
 }
 
-const RECOVERY_STEPS = {
-  'restart after kill -9': 'Restart a node after `kill -9`',
-  'replace a node': 'Replace a node',
-  backup: 'Take a backup',
-  'restore a backup': 'Restore one node from it',
-  'restore a backup, first start': 'Start the restored node',
-  "the archive's base": "Write the archive's base",
-  'restore the archive': 'Restore one node from the archive',
-}
-
-export function recoveryTable(steps: readonly LargeStep[]): string {
-  const { keys, valueBytes } = find(steps, { step: 'fill' })
+export function deletesTable(keys: number, balsa: readonly Summary[], etcd: readonly Summary[]): string {
+  // The campaign does not judge the heavy client, but a delete that did not finish has no rate.
+  const successes = [`${keys} deleted`, 'ok; compaction: ok']
+  const cellsOf = ({ figures, problems }: Summary): string[] =>
+    figures && successes.includes(figures.heavy.outcome)
+      ? [keys / figures.heavy.seconds, figures.p99Ms, figures.staleP99Ms].map(whole)
+      : [`failed: ${figures?.heavy.outcome ?? problems.join(', ')}`, '', '']
   return markdownTable(
-    [`Three nodes, ${whole(keys)} keys of ${whole(valueBytes)} bytes`, 'Time (s)'],
-    Object.entries(RECOVERY_STEPS).map(([step, name]) => [
-      name,
-      formatNumber(find(steps, { step }).seconds!),
-    ]),
+    [`Deleting ${whole(keys)} keys`, 'Keys per second', "Another client's p99 (ms)", '… of stale reads (ms)'],
+    [
+      ['Balsa, in batches', ...cellsOf(find(balsa, { name: 'batched-delete' }))],
+      ['Balsa, atomic', ...cellsOf(find(balsa, { name: 'atomic-delete' }))],
+      ['etcd, atomic', ...cellsOf(find(etcd, { name: 'atomic-delete' }))],
+    ],
   )
 }
 
-export function largeTable(steps: readonly LargeStep[]): string {
-  const [fill, size, restart] = [
-    find(steps, { step: 'fill' }),
-    find(steps, { step: 'size' }),
-    find(steps, { step: 'restart after kill -9' }),
-  ]
-  const gigabytes = (megabytes: number): string => formatNumber(megabytes / 1000)
+const WATCH_ROWS = [
+  ['p50', 'From a put to its event: median (ms)'],
+  ['p99', '… p99 (ms)'],
+  ['kilobytesPerWatch', 'Memory per watch (KiB)'],
+  ['openMs', 'Opening all watches (ms)'],
+  ['slowestPutWhileOpening', 'Slowest put while they open (ms)'],
+  ['slowestPutWhileClosing', 'Slowest put while they close (ms)'],
+] as const
+
+export function watchesTable(results: readonly WatchBenchResult[]): string {
+  const [own, etcd] = [find(results, { api: 'balsa' }), find(results, { api: 'etcd' })]
   return markdownTable(
-    [`${whole(fill.keys)} keys of ${whole(fill.valueBytes)} bytes`, 'Result'],
-    [
-      ['Time to fill (s)', whole(fill.seconds!)],
-      ['Disk (GB)', gigabytes(size.diskMb!)],
-      ['Memory limit (GB)', gigabytes(fill.memoryLimitMb)],
-      ['Peak memory (GB)', gigabytes(Math.max(...steps.map((step) => step.nodeAnonymousMb)))],
-      ['Restart after `kill -9` (s)', formatNumber(restart.seconds!)],
-    ],
+    [`${whole(own.watches)} watches on Balsa`, 'Its own API', 'The etcd API'],
+    WATCH_ROWS.map(([field, name]) => [name, formatNumber(own[field]), formatNumber(etcd[field])]),
+  )
+}
+
+export function archiveTable(results: Readonly<Record<string, string>>): string {
+  const rows = ['Without', 'With'].map((word) => {
+    const result = results[`steady load ${word.toLowerCase()} the archive`]
+    if (result === undefined) throw new Error('no result for the steady load')
+    return [`${word} an archive`, result]
+  })
+  return markdownTable(['', "The leader's CPU time"], rows)
+}
+
+/** Each step with its name on the page, and whether its time depends on the bytes instead of the keys. */
+const RECOVERY_STEPS = [
+  ['restart after kill -9', 'Restart a node after `kill -9`', false],
+  ['replace a node', 'Replace a node', true],
+  ['backup', 'Take a backup', true],
+  ['restore a backup', 'Restore one node from it', true],
+  ['restore a backup, first start', 'Start the restored node', false],
+  ["the archive's base", "Write the archive's base", true],
+  ['restore the archive', 'Restore one node from the archive', true],
+] as const
+
+export function recoveryTable(steps: readonly LargeStep[], ofEtcd: readonly LargeStep[]): string {
+  const { keys, valueBytes } = find(steps, { step: 'fill' })
+  const rows = RECOVERY_STEPS.map(([step, name, isPerByte]) => {
+    const { seconds, longestPauseMs } = find(steps, { step })
+    const perGigabyte = isPerByte ? (seconds! * 1e9) / (keys * valueBytes) : undefined
+    const figures = [seconds, perGigabyte, longestPauseMs, ofEtcd.find((each) => each.step === step)?.seconds]
+    return [name, ...figures.map((figure) => (figure === undefined ? '' : formatNumber(figure)))]
+  })
+  const title = `Three nodes, ${whole(keys)} keys of ${whole(valueBytes)} bytes`
+  return markdownTable([title, 'Balsa (s)', '… per GB', 'Longest pause (ms)', 'etcd (s)'], rows)
+}
+
+export function largeTable(steps: readonly LargeStep[]): string {
+  const of = (step: string): LargeStep => find(steps, { step })
+  const highest = (field: 'nodeAnonymousMb' | 'longestPauseMs'): number =>
+    Math.max(...steps.map((step) => step[field] ?? 0))
+  const { keys, valueBytes, memoryLimitMb } = of('fill')
+  const restartSeconds = of('restart after kill -9').seconds!
+  const figures = {
+    'Time to fill (s)': of('fill').seconds!,
+    'Disk (GB)': of('size').diskMb! / 1000,
+    'Memory limit (GB)': memoryLimitMb / 1000,
+    'Peak memory (GB)': highest('nodeAnonymousMb') / 1000,
+    'Restart after `kill -9` (s)': restartSeconds,
+    '… per million keys (s)': (restartSeconds * 1e6) / keys,
+    'List from disk (keys per second)': of('list from disk').keysPerSecond!,
+    'The same list again (keys per second)': of('list again').keysPerSecond!,
+    'Export (s)': of('export').seconds!,
+    'Take a backup (s)': of('backup').seconds!,
+    'Restore it (s)': of('restore a backup').seconds!,
+    'Longest pause of the node (ms)': highest('longestPauseMs'),
+  }
+  return markdownTable(
+    [`${whole(keys)} keys of ${whole(valueBytes)} bytes`, 'Result'],
+    Object.entries(figures).map(([name, figure]) => [name, formatNumber(figure)]),
   )
 }
 
@@ -169,8 +227,14 @@ export function fastWritesTable(rows: readonly Row[]): string {
   return markdownTable(['Put', 'Median latency (ms)'], body)
 }
 
-export function memorySentence({ bytesPerKey, keyBytes }: KeyMemory): string {
-  return `A node retains **${bytesPerKey} bytes per ${keyBytes}-byte key**.`
+export function memoryTable({ keys, keyBytes, bytesPerKey, collectionMs }: KeyMemory): string {
+  return markdownTable(
+    [`${whole(2 * keys)} keys of ${keyBytes} bytes`, 'Result'],
+    [
+      ['Memory per key (bytes)', whole(bytesPerKey)],
+      ['Pause of a forced garbage collection (ms)', whole(collectionMs)],
+    ],
+  )
 }
 
 function find<T extends object>(results: readonly T[], fields: { [Field in keyof T]?: unknown }): T {

@@ -1,19 +1,20 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import Table from 'cli-table3'
 import { Command } from 'commander'
+import { formatted, markdownTable } from '../all/page.ts'
 import { checkPrerequisites } from '../etcd/preconditions.ts'
 import { formatNumber, spreadOf } from '../statistics.ts'
 import { wholeNumber } from '../option-parsers.ts'
 import { EchoServer, type Cost } from './echo.ts'
 
-const MODES = { 'grpc-js': 'grpc', 'raw HTTP/2 streams': 'direct' }
+const MODES = { 'grpc-js': 'grpc', "Balsa's HTTP/2": 'direct' }
 
 interface Options {
   readonly seconds: number
   readonly inFlight: number
   readonly times: number
+  readonly json?: boolean
 }
 
 await new Command('npm run bench -- echo')
@@ -21,10 +22,11 @@ await new Command('npm run bench -- echo')
   .option('--seconds <s>', 'duration of each measurement in seconds', wholeNumber, 5)
   .option('--in-flight <n>', 'number of concurrent calls', wholeNumber, 64)
   .option('--times <n>', 'number of runs per server', wholeNumber, 3)
+  .option('--json', 'print the table as JSON')
   .action(main)
   .parseAsync()
 
-async function main({ seconds, inFlight, times }: Options): Promise<void> {
+async function main({ seconds, inFlight, times, json }: Options): Promise<void> {
   const problem = await checkPrerequisites(tmpdir(), ['h2load'])
   if (problem !== undefined) {
     console.error(problem)
@@ -49,17 +51,13 @@ async function main({ seconds, inFlight, times }: Options): Promise<void> {
     await Promise.all([...servers.values()].map((server) => server.stop()))
     await rm(dir, { recursive: true, force: true })
   }
-  const table = new Table({
-    head: [`empty call on Node ${process.version}`, 'calls/s', 'CPU µs/call'],
-    colAligns: ['left', 'right', 'right'],
-    style: { head: [], border: [] },
-  })
-  for (const [name, all] of costs) {
-    table.push([
+  const markdown = markdownTable(
+    ['Server', 'Calls per second', 'CPU per call (µs)'],
+    Array.from(costs, ([name, all]) => [
       name,
-      spreadOf(all.map(({ perSecond }) => perSecond)).median.toLocaleString('en-US'),
+      formatNumber(spreadOf(all.map(({ perSecond }) => perSecond)).median),
       formatNumber(spreadOf(all.map(({ cpuUs }) => cpuUs)).median),
-    ])
-  }
-  console.log(table.toString())
+    ]),
+  )
+  console.log(json ? JSON.stringify({ markdown }) : await formatted(markdown, 'table.md'))
 }

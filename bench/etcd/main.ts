@@ -16,7 +16,6 @@ import { quietTable, ratiosOf, ratioTable, runTable, throughputPlot, watchTable 
 import { Scoreboard } from './scoreboard.ts'
 import { fill, type Api, type Cluster } from '../clusters/cluster.ts'
 import { ROLES, type Role } from './target.ts'
-import { requireNone } from '../failed-run.ts'
 
 const PARTS = ['a', 'b', 'd', 'e'] as const
 
@@ -206,9 +205,7 @@ async function measure(options: Options, results: Results, signal: AbortSignal):
       for (const system of [etcd, balsa]) {
         await settle([etcd, balsa])
         signal.throwIfAborted()
-        const result = await measureWatchOf(system, fanOutOf(options), log)
-        requireNone(result.missing + result.unexpected, `events of ${system.name} were missing or unexpected`)
-        results.watches.push(result)
+        results.watches.push(await measureWatchOf(system, fanOutOf(options), log))
       }
     })
   }

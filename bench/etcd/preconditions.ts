@@ -3,7 +3,13 @@ import { statfs } from 'node:fs/promises'
 
 /** The required programs and their Debian packages. Set $ETCD to use a different etcd binary. */
 export const PROGRAMS = Object.freeze({
-  etcd: { file: process.env.ETCD ?? 'etcd', debian: 'etcd-server' },
+  etcd: {
+    // A program that installs etcd sets the variable after this module has loaded.
+    get file() {
+      return process.env.ETCD ?? 'etcd'
+    },
+    debian: 'etcd-server',
+  },
   h2load: { file: 'h2load', debian: 'nghttp2-client' },
 })
 

@@ -111,8 +111,6 @@ const WATCH_ROWS = Object.freeze([
   ['p99', 'latency p99, ms'],
   ['max', 'latency max, ms'],
   ['events', 'events measured'],
-  ['missing', 'missing events'],
-  ['unexpected', 'unexpected events'],
   ['cpuMicrosecondsPerEvent', 'CPU per event, µs'],
   ['kilobytesPerWatch', 'memory per watch, KiB'],
   ['openMs', 'opening all watches, ms'],

@@ -19,7 +19,7 @@ interface Options {
   readonly parts: readonly (typeof PARTS)[number][]
   readonly systems: readonly System[]
   readonly faults: number
-  readonly only?: string
+  readonly only?: readonly string[]
   readonly parallel: number
   readonly latencyCheck: boolean
   readonly json?: boolean
@@ -35,14 +35,19 @@ const program = new Command('npm run bench -- failover')
   .option('--parts <list>', 'parts to run', listOf(oneOf(PARTS)), [...PARTS])
   .option('--systems <list>', 'systems to measure', listOf(oneOf(SYSTEMS)), [...SYSTEMS])
   .option('--faults <n>', 'number of faults', wholeNumber, 100)
-  .option('--only <text>', 'run only the cases of the sweep whose name contains this text')
+  .option(
+    '--only <texts...>',
+    'run only the cases of the sweep whose name contains one of these, in this order',
+  )
   .option('--parallel <n>', 'number of faults or cases at a time, each in its own cluster', wholeNumber, 4)
-  .option('--no-latency-check', 'judge the faults only by errors and by lost or duplicated writes')
+  .option('--no-latency-check', 'judge only by errors and by lost or duplicated writes')
   .option('--json', 'print one JSON object per fault or case instead of the tables')
   .parse()
 
 const options = program.opts<Options>()
-const cases = SWEEP.filter(({ name }) => name.includes(options.only ?? ''))
+const cases = [
+  ...new Set((options.only ?? ['']).flatMap((text) => SWEEP.filter(({ name }) => name.includes(text)))),
+]
 
 // The nodes are killed on exit, which a signal would otherwise skip.
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1))
@@ -57,10 +62,10 @@ else {
 }
 
 async function findProblem(): Promise<string | undefined> {
-  const { parts, systems, faults, parallel, only } = options
+  const { parts, systems, faults, parallel } = options
   if (faults === 0 || parallel === 0) return '--faults and --parallel must be at least 1.'
   if (cases.length === 0)
-    return `No case contains "${only}". The cases are:\n${SWEEP.map(({ name }) => name).join('\n')}`
+    return `No case matches --only. The cases are:\n${SWEEP.map(({ name }) => name).join('\n')}`
   if (process.platform !== 'linux') return 'This benchmark requires Linux.'
   if (parts.includes('faults') && spawnSync('go', ['version']).status !== 0)
     return 'The faults require Go. Install it, or use --parts sweep.'
@@ -89,7 +94,7 @@ async function measure(): Promise<number> {
   if (!json && faults.length > 0) console.log(await formatted(faultsTable(faults), 'faults.md'))
   if (!json && sweep.length > 0) console.log(await formatted(sweepTable(sweep), 'sweep.md'))
 
-  const misses = [...faults, ...sweep]
+  const misses = [...faults, ...(latencyCheck ? sweep : [])]
     .filter(({ system }) => system === 'balsa')
     .map((result) => ('fault' in result ? missesOfFault(result, latencyCheck) : missesOfCase(result)))
   for (const miss of misses.flat()) console.error(`Balsa missed a goal: ${miss}`)

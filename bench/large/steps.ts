@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process'
 import { randomBytes, randomInt } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { rm, stat } from 'node:fs/promises'
@@ -21,6 +22,7 @@ export const TIMEOUT_MS = 30 * 60_000
 const HOT_KEYS = 1000
 const IN_FLIGHT = 64
 const PAGE_KEYS = 500
+const LISTED_KEYS = 10_000
 const SAMPLE_KEYS = 1000
 const SMALL_KEYS = 10_000
 const ROUND_MS = 1000
@@ -53,6 +55,7 @@ export const BALSA_STEPS = {
   export: exportKeys,
   'etcd-snapshot': etcdSnapshot,
   archive,
+  list,
   delete: deleteHalf,
 }
 
@@ -186,6 +189,32 @@ function workloadsOf(run: Run<BalsaCluster>): Workload[] {
     { op: 'hot gets', inFlight: IN_FLIGHT, run: () => client.get(hotKey()) },
     { op: `list, pages of ${PAGE_KEYS}`, inFlight: 1, run: nextPage },
   ]
+}
+
+/** Lists keys whose values are not in the page cache, as in a store that exceeds the machine's memory. */
+async function list(run: Run<BalsaCluster>): Promise<void> {
+  const { cluster } = run
+  // The kernel keeps the pages that a running node has mapped.
+  await cluster.stopAll('SIGTERM')
+  for (const node of cluster.nodes) {
+    const evict = ['dd', 'if={}', 'iflag=nocache', 'count=0', 'status=none']
+    execFileSync('find', [node.dataDir, '-type', 'f', '-exec', ...evict, ';'])
+  }
+  for (const node of cluster.nodes) cluster.start(node)
+  await Promise.all(cluster.nodes.map((node) => node.serving(TIMEOUT_MS)))
+  // Reconnecting must not count.
+  await cluster.client.get(keyOf(0))
+  const limit = Math.min(run.keys, LISTED_KEYS)
+  for (const name of ['list from disk', 'list again']) {
+    await observe(run, name, async () => {
+      const startedAt = performance.now()
+      let missing = limit
+      for await (const { value } of cluster.client.scan({ prefix: PREFIX }, { limit }))
+        if (value.length === run.valueBytes) missing--
+      requireNone(missing, 'values were missing from a list')
+      return { keysPerSecond: limit / secondsSince(startedAt) }
+    })
+  }
 }
 
 async function backup(run: Run<BalsaCluster>): Promise<void> {

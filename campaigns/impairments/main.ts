@@ -20,6 +20,7 @@ import {
   type Cell,
   type ClientName,
   CLIENTS,
+  gridOf,
   hasPassed,
   isBalanced,
   labelOf,
@@ -46,7 +47,7 @@ interface Options {
   readonly via: readonly Via[]
   readonly parallel: number
   readonly build: boolean
-  readonly json?: string
+  readonly json?: string | true
 }
 
 function selection(name: string, choices: readonly string[]): Option {
@@ -140,7 +141,7 @@ const program = new Command('npm run campaign -- impairments')
   .addOption(selection('via', VIAS).default(['direct'], 'direct'))
   .option('--parallel <count>', 'the number of rows to run at a time', wholeNumber, DEFAULT_PARALLEL)
   .option('--no-build', "reuse the examples and etcd's client from the last run")
-  .option('--json <file>', 'also write the figure of every call to this file')
+  .option('--json [file]', 'also write the figure of every call to this file, or print the table as JSON')
 const options = program.parse().opts<Options>()
 const selected = rowsOf(options)
 const rows = selected.filter((row) => whyInapplicable(row) === undefined)
@@ -156,5 +157,6 @@ await install(rows, options)
 const outcomes = await runRows(rows, options.parallel)
 const passed = outcomes.filter(hasPassed).length
 console.log(`\n${tableOf(outcomes)}\n\n${notes}\n${passed} passed, ${rows.length - passed} failed`)
-if (options.json !== undefined) await writeFile(options.json, JSON.stringify(outcomes))
+if (options.json === true) console.log(JSON.stringify({ grid: gridOf(outcomes) }))
+else if (options.json !== undefined) await writeFile(options.json, JSON.stringify(outcomes))
 process.exit(passed === rows.length ? 0 : 1)

@@ -113,8 +113,13 @@ export function hasPassed({ row, cells }: Outcome): boolean {
   return cells !== undefined && (row.system === 'etcd' || cells.flatMap(violationsOf).length === 0)
 }
 
-/** The longest wait in each cell. Violations are bold. */
 export function tableOf(outcomes: readonly Outcome[]): string {
+  const [head, ...rows] = gridOf(outcomes)
+  return markdownTable(head!, rows)
+}
+
+/** A row of headings, and then the longest wait in each cell. Violations are bold. */
+export function gridOf(outcomes: readonly Outcome[]): string[][] {
   const columns = new Set<string>()
   const lines = new Map<string, Map<string, string>>()
   for (const { row, cells } of outcomes) {
@@ -127,10 +132,10 @@ export function tableOf(outcomes: readonly Outcome[]): string {
       line.set(column, cell === undefined ? '**not run**' : textOf(cell))
     }
   }
-  return markdownTable(
+  return [
     ['Longest wait (s)', ...columns],
-    [...lines].map(([label, line]) => [label, ...[...columns].map((column) => line.get(column) ?? 'n/a')]),
-  )
+    ...[...lines].map(([label, line]) => [label, ...[...columns].map((column) => line.get(column) ?? 'n/a')]),
+  ]
 }
 
 function textOf(cell: Cell): string {

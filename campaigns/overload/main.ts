@@ -46,6 +46,7 @@ const program = new Command('npm run campaign -- overload')
   .option('--memory <MiB>', 'memory limit per node', positive, 512)
   .option('--no-cgroup', 'only sample memory, as when no cgroup can be created')
   .option('--rate-limit', 'instead, measure how much a flood slows a neighbor without and with a rate limit')
+  .option('--rounds <n>', 'rounds of --rate-limit (default: 9, or 1 with --no-latency-check)', positive)
   .option('--large-values', 'instead, sample memory during every call that returns values, with slow readers')
   .option('--no-latency-check', 'report latencies without failing on them, for a shared machine')
   .option('--json', 'print one line of JSON per scenario instead of the table')
@@ -58,6 +59,7 @@ const flags = program.parse().opts<
     readonly only?: string
     readonly latencyCheck: boolean
     readonly rateLimit?: boolean
+    readonly rounds?: number
     readonly largeValues?: boolean
     readonly json?: boolean
   }
@@ -66,7 +68,8 @@ if (flags.rateLimit) {
   const { measureRateLimit } = await import('./rate-limit.ts')
   const missing = await checkPrerequisites(tmpdir(), ['h2load'])
   if (missing !== undefined) program.error(missing)
-  const problems = await measureRateLimit(flags.latencyCheck)
+  const { markdown, problems } = await measureRateLimit(flags.latencyCheck, flags.rounds)
+  console.log(flags.json ? JSON.stringify({ markdown }) : markdown)
   for (const problem of problems) console.log(`failed: overload, ${problem}`)
   process.exit(problems.length > 0 ? 1 : 0)
 }
@@ -99,7 +102,7 @@ let failed = 0
     if (interruption.signal.aborted) break
     rows.push([scenario.title, result])
     const problems = problemsOf(result, options.memory, flags.latencyCheck)
-    if (flags.json) console.log(JSON.stringify(summaryOf(scenario, result, problems, options.cgroup)))
+    if (flags.json) console.log(JSON.stringify(summaryOf(scenario, result, options)))
     if (problems.length === 0) print(`passed: ${scenario.name}`)
     else {
       failed++

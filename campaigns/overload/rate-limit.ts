@@ -3,6 +3,8 @@ import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { markdownTable } from '../../bench/all/page.ts'
+import { requireNone } from '../../bench/failed-run.ts'
 import { unaryLoad } from '../../bench/etcd/h2load.ts'
 import { startBalsa } from '../../bench/clusters/balsa.ts'
 import { stopProcess, waitUntilIdle } from '../../bench/processes.ts'
@@ -38,8 +40,11 @@ const FLOODS: Readonly<Record<string, Load>> = Object.freeze({
   'etcd API, ignoring errors': (address, started) => putWithEtcd(address, started),
 })
 
-/** Prints a Markdown table, and resolves to the problems. */
-export async function measureRateLimit(checksLatency: boolean): Promise<string[]> {
+/** Rejects if a node exits, or a call of the neighbor fails. */
+export async function measureRateLimit(
+  checksLatency: boolean,
+  rounds = checksLatency ? ROUNDS : 1,
+): Promise<{ markdown: string; problems: string[] }> {
   await using cluster = await startBalsa()
   const { endpoints } = cluster
   // Users tell the clients apart, since all have the same address.
@@ -67,6 +72,7 @@ export async function measureRateLimit(checksLatency: boolean): Promise<string[]
       load && new Promise<void>((resolve) => (started = resolve)).then(() => sleep(RAMP_SECONDS * 1000))
     const measured = Promise.resolve(start).then(() => measure(neighbor, MEASURED_SECONDS))
     const [outcome = '', p99] = await Promise.all([load?.(address, started), measured])
+    requireNone(cluster.nodes.filter((node) => !node.isRunning).length, 'nodes exited')
     rows.set(title, [...(rows.get(title) ?? []), { outcome, p99 }])
   }
 
@@ -74,7 +80,6 @@ export async function measureRateLimit(checksLatency: boolean): Promise<string[]
   // The limited floods come first, so that the checkpoints and compactions of the others do not count against them.
   await setFloodLimit('setRateLimit')
   const limitedTitle = (name: string): string => `${name}, limited to ${REQUESTS_PER_SECOND}/s`
-  const rounds = checksLatency ? ROUNDS : 1
   for (let round = 1; round <= rounds; round++) {
     await record('none')
     for (const [name, flood] of Object.entries(FLOODS)) await record(limitedTitle(name), flood)
@@ -93,19 +98,20 @@ export async function measureRateLimit(checksLatency: boolean): Promise<string[]
     percentileOf(Float64Array.from(rows.get(title)!, ({ p99 }) => p99[kind]).sort(), 50)
   const slowdownOf = (title: string, kind: keyof Percentiles): number =>
     medianOf(title, kind) / medianOf('none', kind)
-  console.log("| Load | Its outcome | Neighbor's put p99 (ms) | Get p99 (ms) |\n| --- | --- | --- | --- |")
-  for (const [title, measurements] of rows) {
+  const body = Array.from(rows, ([title, measurements]) => {
     const cell = (kind: keyof Percentiles): string =>
       `${medianOf(title, kind).toFixed(1)} (${slowdownOf(title, kind).toFixed(1)}x)`
-    console.log(`| ${title} | ${measurements.at(-1)!.outcome} | ${cell('put')} | ${cell('get')} |`)
-  }
-  return Object.keys(FLOODS)
+    return [title, measurements.at(-1)!.outcome, cell('put'), cell('get')]
+  })
+  const markdown = markdownTable(['Load', 'Its outcome', "Neighbor's put p99 (ms)", 'Get p99 (ms)'], body)
+  const problems = Object.keys(FLOODS)
     .map(limitedTitle)
     .flatMap((title) => {
       const slowdown = Math.max(slowdownOf(title, 'put'), slowdownOf(title, 'get'))
       if (!checksLatency || slowdown <= MAX_SLOWDOWN) return []
       return `${title}: the neighbor's p99 grew ${slowdown.toFixed(1)} times`
     })
+  return { markdown, problems }
 }
 
 async function floodWithLibrary(address: string, started: () => void): Promise<string> {

@@ -63,12 +63,24 @@ export function problemsOf(result: Result, limitMiB: number, checksLatency = tru
 
 export function summaryOf(
   { name, title }: Pick<Summary, 'name' | 'title'>,
-  { clients, peakMiB }: Result,
-  problems: readonly string[],
-  cgroup: boolean,
+  result: Result,
+  {
+    memory,
+    cgroup,
+    latencyCheck,
+  }: { readonly memory: number; readonly cgroup: boolean; readonly latencyCheck: boolean },
 ): Summary {
-  const p99Ms = clients.length > 0 ? Math.max(...clients.map((client) => worstP99(client))) : undefined
-  return { name, title, p99Ms, peakMiB, cgroup, problems }
+  const { clients, peakMiB, heavy } = result
+  const summary = { name, title, cgroup, problems: problemsOf(result, memory, latencyCheck) }
+  if (heavy === undefined || hasFailed(result, memory)) return summary
+  const p99Of = (isStaleOnly: boolean): number =>
+    Math.max(...clients.map((client) => worstP99(client, isStaleOnly)))
+  return { ...summary, figures: { p99Ms: p99Of(false), staleP99Ms: p99Of(true), peakMiB, heavy } }
+}
+
+/** Such a scenario has no figures: a node that is dead, or that refuses calls, responds very quickly. */
+function hasFailed(result: Result, limitMiB: number): boolean {
+  return problemsOf(result, limitMiB, false).length > 0
 }
 
 /** A Markdown table with one row per scenario. */
@@ -82,9 +94,7 @@ export function tableOf(
   const columns = apis.map((api) => `p99, ${API_NAMES[api]} (ms)`)
   const memory = ['Peak memory (MiB)', 'Growth in the ledger (MiB)']
   const header = ['Heavy client', 'Its outcome', 'Its time (s)', ...columns, ...memory, 'Result']
-  const body = rows.map(([title, result]) => [
-    title,
-    result.heavy?.outcome ?? '',
+  const figuresOf = (result: Result): string[] => [
     result.heavy?.seconds.toFixed(1) ?? '',
     ...apis.map((api) => {
       const client = result.clients.find((each) => each.api === api)
@@ -95,6 +105,11 @@ export function tableOf(
     }),
     result.peakMiB.toFixed(0),
     result.growth ? `${result.growth.ledgerMiB.toFixed(0)} of ${result.growth.processMiB.toFixed(0)}` : '',
+  ]
+  const body = rows.map(([title, result]) => [
+    title,
+    result.heavy?.outcome ?? '',
+    ...figuresOf(result).map((figure) => (hasFailed(result, limitMiB) ? '' : figure)),
     problemsOf(result, limitMiB).join(', ') || 'passed',
   ])
   return [header, header.map(() => '---'), ...body]

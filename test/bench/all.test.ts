@@ -5,15 +5,19 @@ import { describe, it } from 'node:test'
 import { formatted, markdownTable, missingBlocks, withSection } from '../../bench/all/page.ts'
 import { SECTIONS } from '../../bench/all/sections.ts'
 import {
+  deletesTable,
   duelTable,
   failoverTable,
   largeTable,
   overloadTable,
+  recoveryTable,
   throughputTable,
+  transposedTable,
 } from '../../bench/all/tables.ts'
 import { ROUNDS } from '../../bench/availability/rounds.ts'
 import { Scoreboard } from '../../bench/etcd/scoreboard.ts'
 import type { Row } from '../../bench/measure.ts'
+import type { Summary } from '../../bench/overload-summary.ts'
 
 const PAGE_FILE = join(import.meta.dirname, '..', '..', 'docs', 'performance.md')
 
@@ -26,7 +30,7 @@ describe('rewriting the performance page', () => {
     assert.equal(
       save(save(EMPTY, 'a', 'old', 'c0'), 'a', 'new $&'),
       '<!--measured-->\n\nMeasured on commit c1 with Node.js 24.1.0. The machine has 2 cores.\n\n<!--/measured-->\n\n' +
-        'A\n\n<!--a:c1:v24.1.0-->\n\nnew $&\n\n<!--/a-->\n\nB\n\n<!--b-->\n<!--/b-->\n',
+        'A\n\n<!--a-->\n\nnew $&\n\n<!--/a-->\n\nB\n\n<!--b-->\n<!--/b-->\n',
     )
   })
 
@@ -39,6 +43,11 @@ describe('rewriting the performance page', () => {
     assert.match(save(mixed, 'a', '3', 'c2'), /Measured on commit c2 with Node.js 24.1.0\. /)
   })
 
+  it('names the commit once when all sections have it', () => {
+    const old = save(save(EMPTY, 'a', '1'), 'b', '2')
+    assert.deepEqual(save(save(old, 'a', '3', 'c2'), 'b', '4', 'c2').match(/c\d/g), ['c2'])
+  })
+
   it('fails if a marker is missing', () => {
     assert.throws(() => save(EMPTY.replace('<!--/a-->', ''), 'a', '1'), /no markers <!--a-->/)
   })
@@ -49,13 +58,19 @@ describe('rewriting the performance page', () => {
     const filled = names.reduce((page, name) => save(page, name, table), readFileSync(PAGE_FILE, 'utf8'))
     const page = await formatted(filled, PAGE_FILE)
     assert.deepEqual(missingBlocks(page, names), [])
+    assert.match(page, /Measured on commit c1 with Node.js 24.1.0\. /)
     assert.ok(page.includes('| Name | Value |\n| ---- | ----: |\n| a b  |     1 |'))
   })
 })
 
 describe('the tables of the performance page', () => {
-  it('show the previous release in the duel, and say why a cell is empty', () => {
-    const scores = new Scoreboard(['etcd', 'balsa', '0.2.0'])
+  const passed = (name: string, outcome: string): Summary => {
+    const figures = { p99Ms: 120.2, staleP99Ms: 7, peakMiB: 99, heavy: { outcome, seconds: 4 } }
+    return { name, title: name, cgroup: true, problems: [], figures }
+  }
+
+  it('show the ratios and warnings of the duel', () => {
+    const scores = new Scoreboard(['etcd', 'balsa'])
     const calls = ['Quiet put', 'Quiet get', 'Puts', 'Gets']
     for (const row of [
       ...[
@@ -69,11 +84,11 @@ describe('the tables of the performance page', () => {
       scores.add(`${row}, 60 s after start`, 'etcd', 2)
       scores.add(`${row}, 60 s after start`, 'balsa', 3)
     }
-    scores.warn('0.2.0: the leader changed')
-    const lines = duelTable(scores.toJSON(), '3.7.4', '0.2.0').split('\n')
-    assert.equal(lines[0], '|  | etcd 3.7.4 | Balsa | Balsa 0.2.0 |')
-    assert.ok(lines.includes('| Idle memory (MB) | 2.00 | 3.00 (1.50) | n/a |'))
-    assert.equal(lines.at(-1), 'Warning: 0.2.0: the leader changed.')
+    scores.warn('etcd: the leader changed')
+    const lines = duelTable(scores.toJSON(), '3.7.4').split('\n')
+    assert.equal(lines[0], '|  | etcd 3.7.4 | Balsa |')
+    assert.ok(lines.includes('| Idle memory (MB) | 2.00 | 3.00 (1.50) |'))
+    assert.equal(lines.at(-1), 'Warning: etcd: the leader changed.')
     assert.throws(() => duelTable({ rows: {}, warnings: [] }, '3.7.4'), /no result/)
   })
 
@@ -90,40 +105,75 @@ describe('the tables of the performance page', () => {
 
   it('show the median downtime of faults that the benchmark injects', () => {
     const outcomes = ROUNDS.map(({ name }) => ({ round: name, gaps: [1, 1400.4, 9000], failed: 0 }))
-    assert.match(failoverTable(outcomes), /^\| Partition the leader \| 1,400 \|$/m)
+    assert.match(failoverTable(outcomes), /^\| Partition the leader \| 1,400 \| 0 \|$/m)
   })
 
   it('show what went wrong under overload, instead of the figures', () => {
-    const flood = {
-      name: 'a',
-      title: 'Flood',
-      p99Ms: 120.2,
-      peakMiB: 99,
-      cgroup: false,
-      problems: ['n1 died'],
-    }
+    const failed = { name: 'a', title: 'Flood', cgroup: false, problems: ['n1 died'] }
     assert.match(
-      overloadTable([flood], []),
-      /\| Flood \| failed \| +\| n1 died \|.* not run \|\n\n.*no cgroup/,
+      overloadTable([failed], []),
+      /\| Flood \| failed: n1 died \| +\| not run \| +\|\n\n.*no cgroup/,
     )
-    assert.match(
-      overloadTable([{ ...flood, problems: [] }], [flood]),
-      /120 \| 99 \| none \| failed \| +\| n1 died \|\n/,
+    assert.match(overloadTable([passed('a', 'ok')], [failed]), /120 \| 99 \| failed: n1 died \| +\|$/)
+    assert.match(overloadTable([passed('a', 'ok')]), /120 \| 99 \|$/)
+  })
+
+  it('show a rate only for a delete that finished', () => {
+    const balsa = [passed('batched-delete', '8000 deleted'), passed('atomic-delete', 'ok; compaction: ok')]
+    assert.deepEqual(
+      deletesTable(8000, balsa, [passed('atomic-delete', 'unfinished')])
+        .split('\n')
+        .slice(2),
+      [
+        '| Balsa, in batches | 2,000 | 120 | 7 |',
+        '| Balsa, atomic | 2,000 | 120 | 7 |',
+        '| etcd, atomic | failed: unfinished |  |  |',
+      ],
     )
   })
 
+  it('give each client of an impaired node a row', () => {
+    assert.equal(
+      transposedTable([
+        ['Wait', 'calls', 'go'],
+        ['paused', '1', '2'],
+      ]),
+      '| Wait | paused |\n| --- | --: |\n| calls | 1 |\n| go | 2 |',
+    )
+  })
+
+  it('show recovery times per gigabyte, beside those of etcd', () => {
+    const store = { keys: 250_000, valueBytes: 2000, memoryLimitMb: 500, seconds: 20 }
+    const steps = [
+      'fill',
+      'restart after kill -9',
+      'replace a node',
+      'backup',
+      'restore a backup',
+      'restore a backup, first start',
+      "the archive's base",
+      'restore the archive',
+    ].map((step) => ({ ...store, step }))
+    const lines = recoveryTable(steps, [{ ...store, step: 'replace a node', seconds: 7 }]).split('\n')
+    assert.ok(lines.includes('| Replace a node | 20.0 | 40.0 |  | 7.00 |'))
+    assert.ok(lines.includes('| Start the restored node | 20.0 |  |  |  |'))
+  })
+
   it('show the highest memory use of any step of the large store', () => {
-    const store = { keys: 1e7, valueBytes: 2000, memoryLimitMb: 3500, nodeAnonymousMb: 1400 }
+    const store = { keys: 1e7, valueBytes: 2000, memoryLimitMb: 3500 }
     const table = largeTable([
-      { ...store, step: 'fill', seconds: 900 },
+      { ...store, step: 'fill', seconds: 900, nodeAnonymousMb: 1400 },
       { ...store, step: 'size', diskMb: 21_500, nodeAnonymousMb: 2000 },
       { ...store, step: 'restart after kill -9', seconds: 22 },
+      ...['export', 'backup', 'restore a backup'].map((step) => ({ ...store, step, seconds: 1 })),
+      ...['list from disk', 'list again'].map((step) => ({ ...store, step, keysPerSecond: 1 })),
     ])
     for (const cells of [
       '10,000,000 keys of 2,000 bytes',
       'Disk (GB) | 21.5',
       'Peak memory (GB) | 2.00',
       '(s) | 22.0',
+      'per million keys (s) | 2.20',
     ])
       assert.ok(table.includes(cells), cells)
   })

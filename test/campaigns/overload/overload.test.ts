@@ -1,7 +1,13 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { memoryCgroupIn } from '../../../campaigns/overload/cgroups.ts'
-import { type Observations, problemsOf, type Result } from '../../../campaigns/overload/verdict.ts'
+import {
+  type Observations,
+  problemsOf,
+  type Result,
+  summaryOf,
+  tableOf,
+} from '../../../campaigns/overload/verdict.ts'
 
 test('each criterion can fail an overload scenario on its own', () => {
   const fast = new Array<number>(100).fill(5)
@@ -22,6 +28,20 @@ test('each criterion can fail an overload scenario on its own', () => {
   assert.deepEqual(problems({ staleNodes: ['n2'] }), ['n2 became stale'])
   assert.deepEqual(problems({ peakMiB: 513 }), ['memory above 512 MiB'])
   assert.deepEqual(problems({ failure: 'loading failed' }), ['loading failed'])
+})
+
+test('a slow scenario has figures, and one in which a node died has none', () => {
+  const latencies = { put: [777], get: [5], stale: [3], watch: [5] }
+  const clients = [{ api: 'etcd', latencies, errors: [], isLeaseLost: false } as const]
+  const heavy = { outcome: 'ok', seconds: 2 }
+  const slow: Result = { clients, heavy, deaths: [], hasLeaderChanged: false, peakMiB: 333 }
+  const dead = { ...slow, deaths: ['n1 died'] }
+  const figuresOf = (result: Result) =>
+    summaryOf({ name: 'a', title: 'A' }, result, { memory: 512, cgroup: true, latencyCheck: true }).figures
+  assert.deepEqual(figuresOf(slow), { p99Ms: 777, staleP99Ms: 3, peakMiB: 333, heavy })
+  assert.equal(figuresOf(dead), undefined)
+  assert.match(tableOf([['A', slow]], 512), /777 \| 333/)
+  assert.match(tableOf([['A', dead]], 512), /\| ok [| ]+n1 died/)
 })
 
 test("only the process's own memory cgroup is found", () => {
