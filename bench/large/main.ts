@@ -26,7 +26,7 @@ import {
 
 const MIB = 2 ** 20
 
-/** What a node counts against its budget for each key, besides the key itself, with padding; see docs/configuration.md. */
+/** What a node counts against its budget for each key, besides the key itself, with padding; see docs/memory.md. */
 const INDEX_BYTES_PER_KEY = 80
 
 /** The temporary disk space that steps need, as a multiple of the data. */

@@ -5,7 +5,7 @@
 //   etcd3, follower                  npm's etcd3 client, directly and through a follower
 //   etcd3gw, tooz                    the test suites of these OpenStack libraries
 //   patroni                          a PostgreSQL switchover and failover
-//   nginx, haproxy, caddy, traefik   the proxy configurations in docs/deploy.md
+//   nginx, haproxy, caddy, traefik   the proxy configurations in docs/proxies.md
 //   proxy-failures                   those configurations, during elections and with failed nodes
 //   prometheus                       Balsa's alerts and dashboard queries
 //   etcd-alerts                      etcd's alerts and dashboard

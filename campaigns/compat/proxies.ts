@@ -31,7 +31,7 @@ const QUIET_MS = 9000
 
 const MAX_BYTES = 1536 * 1024
 
-/** Tests each proxy as configured in docs/deploy.md, with TLS terminated at the proxy and with TLS on both sides. */
+/** Tests each proxy as configured in docs/proxies.md, with TLS terminated at the proxy and with TLS on both sides. */
 export const proxies: readonly Suite[] = PROXIES.map((proxy) => ({
   name: proxy.name,
   needs: `${proxy.name}, or micromamba to install it`,

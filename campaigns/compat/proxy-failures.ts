@@ -39,7 +39,7 @@ interface Route {
   readonly grpc: UnaryClient
 }
 
-/** Tests what the recipes in docs/deploy.md do when nodes fail. All proxies share one cluster. */
+/** Tests what the recipes in docs/proxies.md do when nodes fail. All proxies share one cluster. */
 export const proxyFailures: Suite = {
   name: 'proxy-failures',
   needs: 'Linux, and all four proxies or micromamba to install them',

@@ -1,4 +1,4 @@
-// Runs proxies with the configurations in docs/deploy.md.
+// Runs proxies with the configurations in docs/proxies.md.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs'
@@ -23,10 +23,10 @@ export interface Proxy {
   readonly name: string
   /** The argument that prints the version. */
   readonly version: string
-  /** The language of its code blocks in docs/deploy.md. */
+  /** The language of its code blocks in docs/proxies.md. */
   readonly language: string
   /**
-   * Writes its config files. @param parts the code blocks from docs/deploy.md, with this test's addresses and paths
+   * Writes its config files. @param parts the code blocks from docs/proxies.md, with this test's addresses and paths
    */
   configure(dir: string, parts: readonly string[]): Running
 }
@@ -105,15 +105,14 @@ export function recipeOf(proxy: Proxy, port: number, nodes: readonly string[], a
   )
 }
 
-/** A proxy's code blocks from docs/deploy.md, adjusted for TLS nodes as the table there describes. */
+/** A proxy's code blocks from docs/proxies.md, adjusted for TLS nodes as the table there describes. */
 function documented(language: string, isForTls: boolean): string[] {
-  const page = readFileSync(new URL('../../docs/deploy.md', import.meta.url), 'utf8')
-  const section = page.split(/^## /m).find((part) => part.startsWith('Behind a proxy\n'))!
-  const code = Array.from(section.matchAll(/^```(\w+)\n(.*?)^```$/gms))
+  const page = readFileSync(new URL('../../docs/proxies.md', import.meta.url), 'utf8')
+  const code = Array.from(page.matchAll(/^```(\w+)\n(.*?)^```$/gms))
   const parts = code.filter(([, found]) => found === language).map(([, , text]) => text!)
-  assert.ok(parts.length > 0, `docs/deploy.md has no code for ${language}`)
+  assert.ok(parts.length > 0, `docs/proxies.md has no code for ${language}`)
   if (!isForTls) return parts
-  const rows = Array.from(section.matchAll(/^\| \w+ +\| `([^`]+)` +\| `([^`]+)` +\|$/gm))
+  const rows = Array.from(page.matchAll(/^\| \w+ +\| `([^`]+)` +\| `([^`]+)` +\|$/gm))
   const changed = parts.map((text) =>
     rows.reduce((before, [, from, to]) => before.replaceAll(from!, () => to!), text),
   )

@@ -29,7 +29,7 @@ export const ROLES: readonly Role[] = Object.freeze(['leader', 'follower', 'repl
 
 /**
  * The clients behind each balancer. They share a cluster, so those with fixed keys appear once. Other gRPC clients
- * need health checks: see "Behind a proxy" in docs/deploy.md.
+ * need health checks: see docs/proxies.md.
  */
 const CLIENTS_VIA: Readonly<Record<Via, readonly ClientName[]>> = {
   direct: CLIENTS,

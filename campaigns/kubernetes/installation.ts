@@ -73,7 +73,7 @@ export class Installation {
     return this.helm('install', 'balsa', CHART, ...values(tag), ...flags)
   }
 
-  /** The function `change` of docs/deploy.md. */
+  /** The function `change` of docs/kubernetes.md. */
   change(...flags: string[]): Promise<string> {
     return this.helm('upgrade', 'balsa', CHART, '--reuse-values', '--force-conflicts', ...flags)
   }

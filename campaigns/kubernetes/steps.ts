@@ -241,7 +241,7 @@ async function upgrade(cluster: Installation, tag: string, options: ImageOptions
   await cluster.startClient(old.tag, false)
   await cluster.verify()
   cluster.lab.print('moving to the chart')
-  // From "Without Helm" in docs/deploy.md.
+  // From "Without Helm" in docs/kubernetes.md.
   const resources = 'resources.requests.cpu=500m,resources.requests.memory=512Mi,resources.limits.memory=2Gi'
   await cluster.install(tag, '--take-ownership', '--force-conflicts', '--set', resources)
   await cluster.settle()
@@ -352,7 +352,7 @@ async function loseMajority(cluster: Installation): Promise<void> {
     assert.ok(!existsSync(join(await cluster.volumeOf(pod), 'balsa', 'identity')), `${pod} is in a cluster`)
 
   lab.print('no second cluster; recovering')
-  // From "Recover from a lost majority" in docs/deploy.md.
+  // From "Recover from a lost majority" in docs/kubernetes-recovery.md.
   await cluster.change('--set', 'maintenance.task=inspect')
   const findings = await cluster.kubectl(
     'logs',

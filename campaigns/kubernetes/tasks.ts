@@ -302,7 +302,7 @@ export async function applyRendered(
 ): Promise<void> {
   const { lab } = cluster
   const old = await loadRelease(lab, CHART_RELEASE, options)
-  // From "Argo CD, Flux and kubectl" in docs/deploy.md.
+  // From "Argo CD, Flux and kubectl" in docs/kubernetes.md.
   const apply = async (tag: string, set: string): Promise<void> => {
     const objects = await cluster.helm(
       'template',

@@ -23,7 +23,7 @@ export async function verifyUnit(): Promise<void> {
   assert.equal(hasBackoff ? warnings : warnings.replaceAll(/.*'Restart(Steps|MaxDelaySec)'.*\n/g, ''), '')
 }
 
-/** Follows docs/deploy.md for other distributions. */
+/** Follows docs/systemd.md for other distributions. */
 export async function runExecutable(usr: string): Promise<void> {
   await using machine = await boot(usr)
   const program = '/usr/local/bin/balsa'

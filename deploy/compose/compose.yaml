@@ -1,7 +1,7 @@
 # One node per machine. Use this file on every machine, each with its own .env next to it (see env.example):
 #   docker build -t balsa ../..      or set BALSA_IMAGE
 #   docker compose up -d --wait      returns once this node has a leader, so start all machines at about the same time
-# See docs/deploy.md for details. Without TLS, bind to a private network address: anyone who can reach a port can change
+# See docs/docker.md for details. Without TLS, bind to a private network address: anyone who can reach a port can change
 # everything (docs/security.md).
 name: balsa
 

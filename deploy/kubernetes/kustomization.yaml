@@ -3,7 +3,7 @@
 #   kubectl -n balsa rollout status statefulset/balsa     returns once all three have a leader
 #   kubectl -n balsa create configmap balsa-bootstrap-off --from-literal BALSA_BOOTSTRAP=off
 #   kubectl -n balsa exec balsa-0 -- balsa put greeting hello
-# See docs/deploy.md for what to customize, starting with the image and storage, and for the Helm chart.
+# See docs/kubernetes.md for what to customize, starting with the image and storage, and for the Helm chart.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: balsa

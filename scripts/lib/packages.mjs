@@ -19,7 +19,9 @@ import { buildProblem, commitOf, runNpm, setUp } from './setup.mjs'
 
 /** The pages in `balsa-client`, with their titles. All of them would not fit in its 1 MB. */
 const CLIENT_PAGES = {
-  'docs/client.md': 'API reference',
+  'docs/client.md': 'Guide',
+  'docs/transactions.md': 'Transactions and counters',
+  'docs/client-reference.md': 'API reference',
   'docs/errors.md': 'Errors',
   'docs/recipes.md': 'Recipes',
   'docs/client-monitoring.md': 'Monitoring',

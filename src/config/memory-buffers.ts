@@ -200,7 +200,7 @@ export const BUFFERS = {
     whenFull: 'Writes with large responses wait.',
   },
   largeReads: {
-    holds: 'the [response budget](etcd.md#large-reads)',
+    holds: 'the [response budget](limits.md#large-reads)',
     divisor: 16,
     minimum: 'none',
     maxBytes: 256 * MIB,

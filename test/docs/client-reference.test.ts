@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import ts from 'typescript'
+import { sectionOf } from './support/client-pages.ts'
 
-const text = readFileSync(new URL('../../docs/client.md', import.meta.url), 'utf8')
 const LIBRARY = fileURLToPath(new URL('../../src/index.ts', import.meta.url))
 const CLIENT = fileURLToPath(new URL('../../src/client', import.meta.url))
 
@@ -51,12 +50,6 @@ function optionsOf(method: string): string[] {
     })
 }
 
-function sectionOf(heading: string): string {
-  const section = text.split(/^## /m).find((part) => part.startsWith(`${heading}\n`))
-  assert.ok(section, `docs/client.md has no section "${heading}"`)
-  return section
-}
-
 /** The rows under a heading that start with code. Each cell is the list of names formatted as code in it. */
 function rowsUnder(heading: string): string[][][] {
   return Array.from(sectionOf(heading).matchAll(/^\| (`.*)\|$/gm), ([, row]) =>
@@ -68,7 +61,7 @@ function namesUnder(heading: string): Set<string> {
   return new Set(rowsUnder(heading).flatMap(([names]) => names!))
 }
 
-describe('the reference in docs/client.md, compared with the types,', () => {
+describe('docs/client-reference.md, compared with the types,', () => {
   it('lists the client options', () => {
     assert.deepEqual(namesUnder('Options'), new Set(membersOf(exported('ClientOptions'))))
     assert.deepEqual(namesUnder('TLS'), new Set(membersOf(exported('TlsOptions'))))

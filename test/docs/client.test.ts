@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { EventEmitter } from 'node:events'
-import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it, mock } from 'node:test'
@@ -9,17 +8,11 @@ import { BalsaClient } from '../../src/index.ts'
 import '../../scripts/lib/erase-types.mjs'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { CLIENT_PAGES, sectionOf } from './support/client-pages.ts'
 
-const text = readFileSync(new URL('../../docs/client.md', import.meta.url), 'utf8')
 const LIBRARY = new URL('../../src/index.ts', import.meta.url).href
 
 const DEPRECATED = ['rights', 'changeRights']
-
-function sectionOf(heading: string): string {
-  const section = text.split(/^## /m).find((part) => part.startsWith(`${heading}\n`))
-  assert.ok(section, `docs/client.md has no section "${heading}"`)
-  return section
-}
 
 /** The table rows under a heading that start with code. */
 function rowsUnder(heading: string): string[][] {
@@ -28,7 +21,7 @@ function rowsUnder(heading: string): string[][] {
   )
 }
 
-describe('docs/client.md', () => {
+describe("the library's manual", () => {
   it('lists exactly the client methods', () => {
     const names = Object.entries(Object.getOwnPropertyDescriptors(BalsaClient.prototype))
       .filter(([name, member]) => 'value' in member && !(name in EventEmitter.prototype))
@@ -43,7 +36,7 @@ describe('docs/client.md', () => {
     const log = mock.method(console, 'log', () => {})
     try {
       await using cluster = await LiveCluster.start(join(dir, 'data'), 1, 'examples')
-      const examples = Array.from(text.matchAll(/^```ts\n(.*?)^```$/gms), ([, code]) => code!)
+      const examples = Array.from(CLIENT_PAGES.matchAll(/^```ts\n(.*?)^```$/gms), ([, code]) => code!)
       // The examples with certificates are covered by the TLS tests.
       const local = examples.filter((code) => !code.includes('https://'))
       assert.ok(local.length > 3)

@@ -21,11 +21,11 @@ import { temporaryDirectory } from '../support/temporary-directory.ts'
 const PAGE = new URL('../../docs/configuration.md', import.meta.url)
 
 /** The lines of the table under a heading. */
-function tableUnder(heading: string): string[] {
-  const section = readFileSync(PAGE, 'utf8')
-    .split(/^## /m)
+function tableUnder(heading: string, page = 'configuration.md'): string[] {
+  const section = readFileSync(new URL(page, PAGE), 'utf8')
+    .split(/^##? /m)
     .find((part) => part.startsWith(`${heading}\n`))
-  assert.ok(section, `docs/configuration.md has no section "${heading}"`)
+  assert.ok(section, `docs/${page} has no section "${heading}"`)
   return section.split('\n').filter((line) => line.startsWith('|'))
 }
 
@@ -46,7 +46,7 @@ function size(bytes: number): string {
 const count = (number: number): string => number.toLocaleString('en-US')
 
 // UPDATE_GOLDEN=1 npm test -- test/docs/configuration writes the table of settings; `npm run fix` aligns it.
-describe('docs/configuration.md', () => {
+describe('the reference for nodes', () => {
   it('has a table of all settings that matches the code', () => {
     const rows = SETTING_KEYS.map((key) => {
       const flag = flagOf(key)
@@ -98,7 +98,7 @@ describe('docs/configuration.md', () => {
       // Cells have 32-bit addresses, in units of 8 bytes.
       [/^in-memory key index/, `${(2 ** 32 * 8) / 2 ** 30} GiB`],
     ]
-    const rows = cellsOf(tableUnder('Limits')).slice(2)
+    const rows = cellsOf(tableUnder('Limits', 'limits.md')).slice(2)
     assert.equal(rows.length, limits.length)
     for (const [index, [what, limit, change = '']] of limits.entries()) {
       const [shownWhat, shownLimit, shownChange] = rows[index]!
@@ -115,7 +115,7 @@ describe('docs/configuration.md', () => {
     const dir = temporaryDirectory()
     await using cluster = await LiveCluster.start(dir, 1, 'directory')
     assert.equal(cluster.nodes.length, 1)
-    const named = cellsOf(tableUnder('The data directory')).flatMap(([names]) =>
+    const named = cellsOf(tableUnder('The data directory', 'formats.md')).flatMap(([names]) =>
       Array.from(names!.matchAll(/`([^`/]+)\/?`/g), ([, name]) => name),
     )
     const found = readdirSync(join(dir, 'n1')).map((name) => name.replace(/^state-\d+$/, 'state-N'))

@@ -7,7 +7,7 @@ const text = readFileSync(new URL('../../docs/metrics.md', import.meta.url), 'ut
 
 describe('docs/metrics.md', () => {
   it('has a table of all metrics that matches the code', () => {
-    const section = text.split('## All metrics\n')[1]!
+    const section = text.split('## All metrics\n')[1]!.split(/^## /m)[0]!
     const cells = section
       .split('\n')
       .filter((line) => line.startsWith('|'))

@@ -10,7 +10,7 @@ import { temporaryDirectory } from '../support/temporary-directory.ts'
  * Pages with terminal sessions: blocks of `$ balsa …` or `$ export …` and their output. The sessions on a page share
  * a new cluster.
  */
-const PAGES = ['cli.md', 'jobs.md', 'watches.md', 'users.md']
+const PAGES = ['cli.md', 'jobs.md', 'history.md', 'users.md']
 
 interface Step {
   readonly command: string

@@ -59,21 +59,21 @@ describe('the manual', () => {
     for (const pattern of BRITISH) assert.deepEqual(matchesOf(pattern, PAGES), [])
   })
 
-  it('has the rules for feature levels only in the upgrade section', () => {
+  it('has the rules for feature levels only on the page on upgrading', () => {
     // The reference is generated from the .proto files, which state the level of each field.
     const pages = PAGES.filter((page) => !['CHANGELOG.md', 'docs/api-reference.md'].includes(page))
-    assert.deepEqual(matchesOf(NUMBERED_LEVEL, pages, sectionOf('docs/operations.md', 'Upgrade')), [])
+    assert.deepEqual(matchesOf(NUMBERED_LEVEL, pages, textOf('docs/upgrade.md')), [])
   })
 
   it('describes every feature level there', () => {
-    const rows = sectionOf('docs/operations.md', 'Upgrade').matchAll(/^\| +(\d+) \|/gm)
+    const rows = sectionOf('docs/upgrade.md', 'Feature levels').matchAll(/^\| +(\d+) \|/gm)
     assert.deepEqual([Level.First, ...Array.from(rows, ([, level]) => Number(level))], Object.values(Level))
   })
 
   it('describes every global option', () => {
     const program = new Command()
     addGlobalOptions(program)
-    const rows = sectionOf('docs/cli.md', 'Global options').matchAll(/^\| `(--[\w-]+)/gm)
+    const rows = sectionOf('docs/cli-reference.md', 'Global options').matchAll(/^\| `(--[\w-]+)/gm)
     assert.deepEqual(
       Array.from(rows, ([, flag]) => flag),
       program.options.filter(({ hidden }) => !hidden).map(({ long }) => long),

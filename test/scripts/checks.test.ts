@@ -71,7 +71,7 @@ describe('the table of checks', () => {
     assert.ok(read('Dockerfile').includes(`ARG NODE_IMAGE=node:${SHIPPED_MAJOR}-`))
     assert.ok(TESTED_NODES.includes(`${/"node": ">=(.*)"/.exec(read('package.json'))![1]}.0`))
     for (const version of TESTED_NODES)
-      assert.ok(read('docs/releases.md').includes(`| Linux x64, Node.js ${version} `), version)
+      assert.ok(read('docs/platforms.md').includes(`| Linux x64, Node.js ${version} `), version)
   })
 })
 

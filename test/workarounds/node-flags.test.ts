@@ -38,7 +38,7 @@ describe('the Node.js flags for a node', () => {
 
   it('are the same in a local cluster, the image, the systemd unit and the manual', () => {
     const variables = Object.entries({ NODE_OPTIONS: nodeFlags([])[0], ...ALLOCATOR_SETTINGS })
-    for (const file of ['Dockerfile', 'deploy/systemd/balsa.service', 'docs/configuration.md']) {
+    for (const file of ['Dockerfile', 'deploy/systemd/balsa.service', 'docs/memory.md']) {
       const words = readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8').split(/\s|Environment=/)
       for (const [name, value] of variables)
         assert.ok(words.includes(`${name}=${value}`), `${name} in ${file}`)

@@ -14,7 +14,7 @@ import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { balsa, balsaOk } from '../support/balsa.ts'
 
-const MANUAL = readFileSync(new URL('../../../docs/leases-and-locks.md', import.meta.url), 'utf8')
+const MANUAL = readFileSync(new URL('../../../docs/cli-reference.md', import.meta.url), 'utf8')
 
 /** The signals in the row of the manual that starts with the given one. */
 function row(first: NodeJS.Signals): number[] {
