@@ -35,6 +35,12 @@ describe('the documentation', () => {
     )
   })
 
+  it('keeps the headings that earlier releases name', () => {
+    const headings = { deploy: 'kubernetes', operations: 'upgrade', recipes: 'keyv' }
+    for (const [name, anchor] of Object.entries(headings))
+      assert.ok(anchorsOf(textOf(`docs/${name}.md`)).includes(anchor), `${name}.md#${anchor}`)
+  })
+
   it('redirects only from pages that are gone, to headings that exist', () => {
     for (const [from, to] of Object.entries(REDIRECTS)) {
       const [page = '', anchor] = `docs/${to}`.split('#')

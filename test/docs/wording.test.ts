@@ -25,6 +25,21 @@ const BRITISH = [
 
 const NUMBERED_LEVEL = /\blevel(?:\]\([^)]*\))?\s+(?:(?:is|of|below|above)\s+)*\d+/gi
 
+/** A version of Balsa, as opposed to a part of an address. */
+const RELEASE = /(?<![\d.])0\.\d+\.\d+(?!\.?\d)/g
+
+const TEST_REPORT =
+  /\b(?:no\s+check\s+(?:runs|has)|(?:not|never)\s+(?:been\s+)?tested|(?:never|not\s+been)\s+run|untested|tested\s+(?:only|with))\b/gi
+const LINK_TO_PLATFORMS = /\[[^\]]*\]\([\w/]*platforms\.md[^)]*\)/g
+
+const MEASUREMENT = /\b(?:took|(?:blocked|paused)(?:\s+\w+){1,2}\s+for)\s+(?:about\s+|over\s+)?\d+/g
+
+/** The README and docs, without the given pages and the reference that is generated from the .proto files. */
+function manualWithout(...names: string[]): string[] {
+  const others = [...names, 'api-reference'].map((name) => `docs/${name}.md`)
+  return PAGES.filter((page) => /^(docs\/|README)/.test(page) && !others.includes(page))
+}
+
 function textOf(page: string): string {
   return readFileSync(join(ROOT, page), 'utf8')
 }
@@ -37,7 +52,7 @@ function sectionOf(page: string, heading: string): string {
 }
 
 /** Each match with its page, except in the `exempt` text. */
-function matchesOf(pattern: RegExp, pages: readonly string[], exempt = ''): string[] {
+function matchesOf(pattern: RegExp, pages: readonly string[], exempt: string | RegExp = ''): string[] {
   return pages.flatMap((page) =>
     Array.from(textOf(page).replace(exempt, '').matchAll(pattern), ([match]) => `${page}: ${match}`),
   )
@@ -68,6 +83,23 @@ describe('the manual', () => {
   it('describes every feature level there', () => {
     const rows = sectionOf('docs/upgrade.md', 'Feature levels').matchAll(/^\| +(\d+) \|/gm)
     assert.deepEqual([Level.First, ...Array.from(rows, ([, level]) => Number(level))], Object.values(Level))
+  })
+
+  it('names older releases only on the page on upgrading', () => {
+    const { version } = JSON.parse(textOf('package.json')) as { version: string }
+    const named = matchesOf(RELEASE, manualWithout('upgrade', 'performance'))
+    assert.deepEqual(
+      named.filter((match) => !match.endsWith(` ${version}`)),
+      [],
+    )
+  })
+
+  it('says what is not tested only in its table, or in a link to it', () => {
+    assert.deepEqual(matchesOf(TEST_REPORT, manualWithout('platforms', 'testing'), LINK_TO_PLATFORMS), [])
+  })
+
+  it('quotes measured times only on the page on performance', () => {
+    assert.deepEqual(matchesOf(MEASUREMENT, manualWithout('performance', 'workarounds')), [])
   })
 
   it('describes every global option', () => {
