@@ -99,7 +99,7 @@ describe('the manual', () => {
   })
 
   it('quotes measured times only on the page on performance', () => {
-    assert.deepEqual(matchesOf(MEASUREMENT, manualWithout('performance', 'workarounds')), [])
+    assert.deepEqual(matchesOf(MEASUREMENT, manualWithout('performance')), [])
   })
 
   it('describes every global option', () => {
