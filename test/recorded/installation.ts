@@ -17,6 +17,9 @@ export const ROOT = { user: 'root', password: 'recorded' }
 const SOURCE_PORT = 32_767
 export const SOURCE_ADDRESS = `127.0.0.1:${SOURCE_PORT}`
 
+/** Likewise for the recorded identity provider. */
+export const ISSUER_PORT = 32_766
+
 /** A single-node cluster (n1) in its own process. */
 export interface Node {
   readonly port: number

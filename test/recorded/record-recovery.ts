@@ -16,10 +16,12 @@ import {
   untilArchived,
   untilCopied,
 } from './installation.ts'
-import { addRecording, packDirectory } from './recording.ts'
+import { recordSamples } from './record-samples.ts'
+import { addRecording, hasRecording, packDirectory } from './recording.ts'
 import { grantLease } from './small-cluster.ts'
 
-// Records the archives, backups and standbys of a release, for `recovery.ts`. It replaces nothing.
+// Records the archives, backups and standbys of a release, for `recovery.ts`, and its samples, for `samples.test.ts`.
+// It adds whichever of the two is missing, and replaces nothing.
 //
 //     git worktree add ../old COMMIT && (cd ../old && npm ci && npm run build)
 //     node --import ./scripts/lib/erase-types.mjs test/recorded/record-recovery.ts ../old COMMIT
@@ -198,9 +200,15 @@ async function recordIncomplete(): Promise<void> {
   files.set('incomplete-backup', readFileSync(backup))
 }
 
-await recordArchive()
-await recordEncrypted()
-await recordStandbys()
-await recordIncomplete()
-files.set('expected.json', JSON.stringify(expected))
+if (!hasRecording(commit, 'expected.json')) {
+  await recordArchive()
+  await recordEncrypted()
+  await recordStandbys()
+  await recordIncomplete()
+  files.set('expected.json', JSON.stringify(expected))
+}
+if (!hasRecording(commit, 'samples.json')) {
+  await using release = install()
+  for (const [name, content] of await recordSamples(release, BalsaClient)) files.set(name, content)
+}
 for (const [name, content] of files) addRecording(commit, name, content)

@@ -1,4 +1,4 @@
-import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { gunzipSync, gzipSync } from 'node:zlib'
 
@@ -23,11 +23,15 @@ export const RECORDED_RELEASES: readonly string[] = ['0a3e9326', '20f94b7f', 'c1
  * `cluster*.gz` and `young*.gz` come from the last release of each format, recorded by `record-release.ts`: format 2
  * from commit 07741d4, format 3 from commit 6a6adbf.
  *
- * A commit in place of a format selects that release's archives, backups and standbys, recorded by
+ * A commit in place of a format selects that release's archives, backups, standbys and samples, recorded by
  * `record-recovery.ts`.
  */
 export function recorded(format: number | string, name: string): Buffer {
   return gunzipSync(readFileSync(pathOf(format, name)))
+}
+
+export function hasRecording(format: number | string, name: string): boolean {
+  return existsSync(pathOf(format, name))
 }
 
 /** Adds a recording. Fails if it already exists. */

@@ -32,9 +32,9 @@ export class IdentityProvider implements AsyncDisposable {
     this.#server = tls ? createTlsServer(tls, listener) : createServer(listener)
   }
 
-  static async start(tls?: Pair): Promise<IdentityProvider> {
+  static async start(tls?: Pair, port = 0): Promise<IdentityProvider> {
     const provider = new IdentityProvider(tls)
-    await once(provider.#server.listen(0, '127.0.0.1').unref(), 'listening')
+    await once(provider.#server.listen(port, '127.0.0.1').unref(), 'listening')
     provider.url = `http${tls ? 's' : ''}://127.0.0.1:${(provider.#server.address() as AddressInfo).port}`
     await provider.rotate()
     return provider
