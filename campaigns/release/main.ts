@@ -26,7 +26,7 @@ import {
 import { bootObstacle } from './boot.ts'
 import { checkIntegration, lint, previousPackage } from './debian.ts'
 import { replacePackage, runExecutable, runPackage, verifyUnit } from './systemd.ts'
-import { PREVIOUS, RELEASE_0_3 } from './previous.ts'
+import { buildPrevious, PREVIOUS, RELEASE_0_3 } from './previous.ts'
 import { upgrade } from './upgrade.ts'
 
 /** Later versions need a newer Node.js than 20. */
@@ -127,8 +127,8 @@ const STEPS: readonly Step[] = [
   { name: 'leveldb', title: "a node has LevelDB's second thread", run: countCopies },
   {
     name: 'upgrade',
-    title: 'an upgrade and a rollback of the Debian package, under writes',
-    run: async () => upgrade(await previousPackage(PREVIOUS, flags.old)),
+    title: 'an upgrade and a rollback of the Debian package, under writes, locks and jobs',
+    run: async () => upgrade(flags.old ?? (await buildPrevious(work))),
   },
   {
     name: 'arm64-node',

@@ -1,7 +1,8 @@
-// Three machines whose Debian package is upgraded and rolled back, while clients with all kinds of tokens write.
+// Three machines whose Debian package is upgraded and rolled back, while both releases' libraries use them.
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { BalsaClient } from '../../src/index.ts'
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { untilArchived } from '../../test/recorded/installation.ts'
@@ -16,13 +17,27 @@ import {
   installPackage,
   run,
   statusWhen,
+  version,
   work,
 } from './machine.ts'
+import { previousPackage } from './debian.ts'
 import { keepLoggingIn } from './logins.ts'
 import { PREVIOUS } from './previous.ts'
+import { assertSameHashes, installedSnapshot, LOG_KEEP_BYTES, outrunLog } from './snapshot.ts'
+import { Workload } from './workload.ts'
 
-/** Upgrades with the level held, rolls back, and upgrades for good. No write may fail or be repeated. */
-export async function upgrade(oldPackage: string): Promise<void> {
+const OLD_VERSION = PREVIOUS.debianVersion.replace(/^\d+:/, '')
+
+/**
+ * Upgrades with the level held, rolls back, and upgrades for good.
+ *
+ * @param oldTree a build of the previous release
+ */
+export async function upgrade(oldTree: string): Promise<void> {
+  const oldPackage = await previousPackage(PREVIOUS, oldTree)
+  const old = (await import(pathToFileURL(join(oldTree, 'dist/index.js')).href)) as {
+    BalsaClient: typeof BalsaClient
+  }
   await using provider = await IdentityProvider.start()
   await using cluster = await Machines.start(oldPackage)
   const { balsa, endpoints, roots } = cluster
@@ -36,14 +51,18 @@ export async function upgrade(oldPackage: string): Promise<void> {
   await balsa('auth', 'enable')
 
   const getToken = () => provider.sign({ jti: randomUUID() })
-  await using client = new BalsaClient({ endpoints, login: { getToken }, timeoutMs: 30_000 })
-  let [writes, isDone] = [0, false]
-  const write = async (): Promise<void> => {
-    while (!isDone) assert.equal(await client.increment('writes'), ++writes)
-  }
+  const options = { endpoints, login: { getToken }, timeoutMs: 30_000 }
+  await using client = new BalsaClient(options)
+  await using oldClient = new old.BalsaClient(options)
+  const workload = new Workload({ previous: oldClient, current: client })
+  const roll = (change: Change) => rollOut(change, cluster, client, workload)
+  let isDone = false
   const operate = async (): Promise<void> => {
     await until('tokens from the previous release', async () => (await client.get('rounds')) !== undefined)
-    await cluster.roll(DEBIAN_PACKAGE, '--max-feature-level', `${PREVIOUS.level}`)
+    await workload.progress()
+    const hold = ['--max-feature-level', `${PREVIOUS.level}`]
+    await roll({ to: version, file: DEBIAN_PACKAGE, flags: hold, snapshotFrom: OLD_VERSION })
+    await cluster.reach(PREVIOUS.level)
     // A node does not need its files: every machine gets another package while its node runs.
     for (const root of roots) await installPackage(oldPackage, root)
     for (const [i, endpoint] of endpoints.entries()) {
@@ -51,20 +70,65 @@ export async function upgrade(oldPackage: string): Promise<void> {
       await balsa('transfer-leader', `n${i}`)
       await untilArchived({ balsa }, (await client.put('leader', `n${i}`)).revision)
     }
-    await cluster.roll(undefined)
+    await roll({ to: OLD_VERSION, snapshotFrom: version })
     await cluster.reach(PREVIOUS.level)
-    await cluster.roll(DEBIAN_PACKAGE)
+    await roll({ to: version, file: DEBIAN_PACKAGE })
     await cluster.reach(NEWEST_LEVEL)
-    const before = writes
-    await until('a write after the upgrade', () => writes > before)
+    await workload.progress()
+    await assertSameHashes(endpoints, (await client.status()).nodes[0]!.commitIndex!)
   }
   const logins = keepLoggingIn(endpoints, { user: 'root', password: 'secret' }, () => isDone)
-  const [calls] = await Promise.all([logins, write(), operate().finally(() => (isDone = true))])
+  const [calls] = await Promise.all([
+    logins,
+    workload.run(() => isDone),
+    operate().finally(() => (isDone = true)),
+  ])
   await untilArchived({ balsa }, (await client.put('upgraded', 'yes')).revision)
   await balsa('archive', 'verify', '--from', archive, '--identity', identity)
-  console.log(
-    `${writes} increments, each applied once, and ${calls} calls with Balsa's own tokens, through nine restarts.`,
-  )
+  console.log(`${workload.summary}\n${calls} calls with Balsa's own tokens, through nine restarts.`)
+}
+
+interface Change {
+  /** The version that the nodes must report afterward. */
+  readonly to: string
+  /** The package to install while a node is down. Default: it is installed already. */
+  readonly file?: string
+  readonly flags?: readonly string[]
+  /** Keeps the first node down until it needs a snapshot, which a node of this version must send. */
+  readonly snapshotFrom?: string
+}
+
+/** Restarts the nodes one at a time. Each then takes over, so that both releases lead a mixed cluster. */
+async function rollOut(
+  { to, file, flags = [], snapshotFrom }: Change,
+  cluster: Machines,
+  client: BalsaClient,
+  workload: Workload,
+): Promise<void> {
+  for (const [i, root] of cluster.roots.entries()) {
+    await cluster.stop(i)
+    if (file !== undefined) await installPackage(file, root)
+    const missed = i === 0 && snapshotFrom !== undefined ? await outrunLog(client) : undefined
+    const node = cluster.restart(i, flags)
+    const snapshot = missed && (await installedSnapshot(node))
+    const { nodes } = await statusWhen(cluster.balsa, () => true)
+    const versionOf = (name: string) => nodes.find(({ id }) => id === name)!.version
+    assert.equal(versionOf(`n${i}`), to)
+    if (snapshot !== undefined) {
+      assert.equal(versionOf(snapshot.peer), snapshotFrom)
+      const index = await assertSameHashes(cluster.endpoints, snapshot.index)
+      console.log(
+        `${to} installed a snapshot of entry ${snapshot.index} from ${snapshotFrom}, and the hashes agree at entry ${index}.`,
+      )
+    }
+    await workload.progress()
+    await cluster.balsa('transfer-leader', `n${i}`)
+    await workload.progress()
+    for (const [key, value] of missed ?? []) {
+      const entry = await client.get(key)
+      assert.ok(entry && value.equals(entry.value), `${key} differs after the snapshot`)
+    }
+  }
 }
 
 /** Three nodes, each from a package under its own root directory. */
@@ -73,6 +137,7 @@ class Machines implements AsyncDisposable {
   readonly endpoints: string[]
   readonly #peers: readonly string[]
   readonly #nodes: Background[]
+  #isDisposed = false
 
   private constructor(roots: readonly string[], addresses: readonly string[]) {
     this.roots = roots
@@ -99,19 +164,21 @@ class Machines implements AsyncDisposable {
     await statusWhen(this.balsa, ({ nodes }) => nodes.every(({ featureLevel }) => featureLevel === level))
   }
 
-  /** Restarts the nodes one at a time, and installs a package, if one is given, while each is down. */
-  async roll(file: string | undefined, ...flags: string[]): Promise<void> {
-    for (const [i, node] of this.#nodes.entries()) {
-      await node[Symbol.asyncDispose]()
-      assert.equal(node.child.exitCode, 0, node.output)
-      assert.doesNotMatch(node.output, /internal error/)
-      if (file !== undefined) await installPackage(file, this.roots[i])
-      this.#nodes[i] = this.#serve(i, flags)
-      await statusWhen(this.balsa, () => true)
-    }
+  async stop(i: number): Promise<void> {
+    const node = this.#nodes[i]!
+    await node[Symbol.asyncDispose]()
+    assert.equal(node.child.exitCode, 0, node.output)
+    assert.doesNotMatch(node.output, /internal error/)
+  }
+
+  restart(i: number, flags: readonly string[]): Background {
+    // A rollout is still in progress when the workload fails.
+    assert.ok(!this.#isDisposed)
+    return (this.#nodes[i] = this.#serve(i, flags))
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    this.#isDisposed = true
     for (const node of this.#nodes) await node[Symbol.asyncDispose]()
   }
 
@@ -119,8 +186,9 @@ class Machines implements AsyncDisposable {
     const peers = this.#peers.map((address, n) => `n${n}=${address}`).join()
     const member = ['--id', `n${i}`, '--data', `upgrade-${i}`, '--peers', peers]
     const addresses = ['--listen', this.endpoints[i]!, '--peer-listen', this.#peers[i]!]
+    const log = ['--log-keep-bytes', `${LOG_KEEP_BYTES}`]
     return new Background(
-      [join(this.roots[i]!, 'usr/bin/balsa'), 'serve', ...member, ...addresses, ...flags],
+      [join(this.roots[i]!, 'usr/bin/balsa'), 'serve', ...member, ...addresses, ...log, ...flags],
       BARE,
     )
   }
