@@ -18,5 +18,3 @@ lint:
     PACKAGE_VERSION_SUFFIX: [etcd]
 breaking:
   use: [PACKAGE]
-  # 0.3.0 has no language options. Remove this once a later release is the baseline.
-  except: [FILE_SAME_GO_PACKAGE, FILE_SAME_JAVA_OUTER_CLASSNAME, FILE_SAME_JAVA_PACKAGE]

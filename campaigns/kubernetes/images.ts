@@ -1,11 +1,12 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { PREVIOUS } from '../release/previous.ts'
 import { type Lab, ROOT } from './lab.ts'
 
 /** The last release without a chart. */
 export const OLD_RELEASE = '0a3e9326'
 /** The latest release, whose chart is upgraded. */
-export const CHART_RELEASE = 'c1ab673b'
+export const CHART_RELEASE = PREVIOUS.commit
 
 export interface ImageOptions {
   /** Build with the Dockerfile, instead of packing the tree's build. */
