@@ -13,9 +13,11 @@
 //   etcdctl                          a session, compared with real etcd
 //   etcd                             etcd's own API tests
 //   kubernetes                       the Kubernetes custom resource tests
-//   restarts                         rolling restarts and an upgrade under kube-apiserver, compared with real etcd
+//   kube-faults                      kube-apiserver, through rolling restarts, crashed leaders and a hung disk
+//   kube-upgrade                     kube-apiserver, through a rolling upgrade from the previous release
 //
-// To skip installing and building for restarts, set KUBE_APISERVER to a binary, and PREVIOUS_RELEASE to a built clone.
+// To skip installing and building for those two, set KUBE_APISERVER to a binary, and PREVIOUS_RELEASE to a built clone.
+// kubernetes-faults.ts runs the same faults on real etcd too, and prints a table.
 //
 // To skip building etcd, set ETCD to a 3.7.4 binary with etcdctl and etcdutl next to it. Two of etcd's member removal
 // tests have short startup timeouts, and fail on a busy machine.
@@ -25,13 +27,13 @@
 // without encryption, and with encryption and a key rotation; only MinIO runs with Object Lock. One of the two runs
 // uses credentials that last six seconds. No suite contacts a cloud.
 import { Command } from 'commander'
+import { apiServerFaults, apiServerUpgrade } from './apiserver/suites.ts'
 import { minio, seaweedfs } from './archive/suites.ts'
 import { etcd3, etcd3AtFollower } from './etcd3.ts'
 import { etcdctl } from './etcdctl.ts'
 import { etcdTests } from './etcd-tests.ts'
 import { gateway } from './gateway.ts'
 import { kubernetes } from './kubernetes.ts'
-import { kubernetesRestarts } from './kubernetes-restarts.ts'
 import { patroni } from './patroni.ts'
 import { etcdAlerts, prometheus } from './prometheus.ts'
 import { proxies } from './proxies.ts'
@@ -47,7 +49,7 @@ const SUITES: readonly Suite[] = [
   etcdAlerts,
   minio,
   seaweedfs,
-  ...[etcdctl, etcdTests, kubernetes, kubernetesRestarts],
+  ...[etcdctl, etcdTests, kubernetes, apiServerFaults, apiServerUpgrade],
 ]
 
 const names = SUITES.map(({ name }) => name).join(', ')

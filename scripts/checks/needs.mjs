@@ -21,6 +21,7 @@ const PACKAGES = {
   h2load: { program: 'h2load', debian: 'nghttp2-client' },
   haproxy: { program: 'haproxy', debian: 'haproxy' },
   helm: { program: 'helm', conda: 'kubernetes-helm' },
+  'kube-apiserver': { program: 'kube-apiserver', conda: 'kubernetes-server=1.34' },
   lintian: { program: 'lintian', debian: 'lintian' },
   maven: { program: 'mvn', debian: 'maven default-jdk-headless' },
   nginx: { program: 'nginx', debian: 'nginx' },
@@ -63,7 +64,7 @@ function providePackage(need, env, deadline) {
   const prefix = join(TOOLS, need)
   const withPrefix = { ...env, PATH: `${env.PATH}${delimiter}${join(prefix, 'bin')}` }
   if (isOnPath(program, withPrefix)) return withPrefix
-  console.log(`installing ${need}`)
+  console.error(`installing ${need}`)
   if (debian !== undefined && process.getuid?.() === 0) {
     const install = () =>
       run('apt-get', ['install', '--yes', '--no-install-recommends', ...debian.split(' ')], env, deadline)
@@ -75,7 +76,7 @@ function providePackage(need, env, deadline) {
       env,
       deadline,
     )
-  if (!isOnPath(program, withPrefix)) console.log(`could not install ${need}: put ${program} on the PATH`)
+  if (!isOnPath(program, withPrefix)) console.error(`could not install ${need}: put ${program} on the PATH`)
   return withPrefix
 }
 
@@ -101,7 +102,7 @@ export function etcdDirectory(env, deadline = Infinity) {
   const dir = join(TOOLS, `etcd-${ETCD_RELEASE}`)
   const found = [...(env.ETCD ? [dirname(env.ETCD)] : []), dir].find(hasEtcd)
   if (found !== undefined) return found
-  console.log(`building etcd ${ETCD_RELEASE}, which takes a few minutes`)
+  console.error(`building etcd ${ETCD_RELEASE}, which takes a few minutes`)
   rmSync(dir, { recursive: true, force: true })
   mkdirSync(dir, { recursive: true })
   const goEnv = { ...env, GOBIN: dir, GOFLAGS: `${env.GOFLAGS ?? ''} -mod=mod -buildvcs=false` }
@@ -141,7 +142,7 @@ export function provideNode(version) {
   const bin = join(prefix, 'node_modules', name, 'bin')
   const works = () => spawnSync(join(bin, 'node'), ['--version']).status === 0
   if (!works()) {
-    console.log(`installing Node.js ${version}`)
+    console.error(`installing Node.js ${version}`)
     mkdirSync(prefix, { recursive: true })
     const flags = ['--prefix', prefix, '--no-save', '--no-audit', '--no-fund']
     if (!run('npm', ['install', ...flags, `${name}@${version}`], process.env) || !works()) return undefined
@@ -175,6 +176,6 @@ function run(program, args, env, deadline = Infinity, cwd = ROOT) {
   }
   const { status, stderr, error } = spawnSync(program, args, options)
   if (status !== 0)
-    console.log(`${program} ${args[0]} failed: ${error?.message ?? String(stderr).trim().slice(-300)}`)
+    console.error(`${program} ${args[0]} failed: ${error?.message ?? String(stderr).trim().slice(-300)}`)
   return status === 0
 }

@@ -4,16 +4,37 @@ import type { IncomingMessage } from 'node:http'
 import { Agent, request } from 'node:https'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { reservePorts } from '../../test/support/ports.ts'
-import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
-import { until } from '../../test/support/until.ts'
-import { ServerProcess } from './servers.ts'
+import { provide } from '../../../scripts/checks/needs.mjs'
+import { run } from '../../../test/support/programs.ts'
+import { reservePorts } from '../../../test/support/ports.ts'
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts'
+import { until } from '../../../test/support/until.ts'
+import { ServerProcess } from '../servers.ts'
+import { MissingDependencyError } from '../suite.ts'
 
 const START_TIMEOUT_MS = 120_000
+
+export interface ApiObject {
+  readonly metadata: {
+    readonly name: string
+    readonly resourceVersion: string
+    readonly annotations?: Readonly<Record<string, string>>
+  }
+}
 
 export interface ApiResponse {
   readonly status: number
   readonly body: string
+}
+
+/** Finds kube-apiserver, or installs it from conda-forge and keeps it for later runs. */
+export async function apiServerProgram(): Promise<string> {
+  if (process.env.KUBE_APISERVER !== undefined) return process.env.KUBE_APISERVER
+  const { PATH = '' } = provide(['kube-apiserver'], process.env)
+  const path = await run('sh', ['-c', 'command -v kube-apiserver'], { env: { PATH } }).catch(() => {
+    throw new MissingDependencyError('kube-apiserver is not installed')
+  })
+  return path.trim()
 }
 
 /** A Kubernetes API server on loopback, with a client that never retries. */
@@ -66,14 +87,19 @@ export class KubeApiServer implements AsyncDisposable {
   }
 
   async call(method: string, path: string, body?: object): Promise<ApiResponse> {
+    const response = await this.open(method, path, body)
+    return { status: response.statusCode!, body: await text(response) }
+  }
+
+  /** Resolves once the response's headers have arrived. */
+  open(method: string, path: string, body?: object): Promise<IncomingMessage> {
     const headers = { authorization: `Bearer ${this.#token}`, 'content-type': 'application/json' }
     const options = { host: '127.0.0.1', port: this.#port, agent: this.#agent, method, path, headers }
-    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    return new Promise((resolve, reject) => {
       request(options, resolve)
         .on('error', reject)
         .end(body && JSON.stringify(body))
     })
-    return { status: response.statusCode!, body: await text(response) }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
