@@ -211,6 +211,7 @@ export const PATHS = {
     'docs/proxies.md',
   ],
   'etcd-suites': ['campaigns/compat/', ...ETCD_API],
+  'kube-apiserver': ['campaigns/compat/', ...ETCD_API],
   'node-versions': ['campaigns/node-versions/', 'src/workarounds/'],
   browser: [
     'test/browser/',

@@ -105,6 +105,7 @@ export const CHECKS = [
   check('languages', 400, 'bugs in the examples for Python, Go and grpc-js', campaign('languages'), { gate: 'change', needs: ['go', 'protoc', 'grpcurl'] }),
   check('compat', 650, 'incompatibilities with other software', campaign('compat'), { needs: ['postgresql', 'nginx', 'haproxy', 'caddy', 'prometheus', 'strace'], maySkip: true }),
   check('etcd-suites', 1200, "failures in etcd's and Kubernetes' own tests", campaign('compat etcdctl etcd kubernetes'), { gate: 'change', needs: ['go', 'etcd'] }),
+  check('kube-apiserver', 300, 'faults and upgrades that disrupt kube-apiserver', campaign('compat kube-faults kube-upgrade'), { gate: 'never', needs: ['kube-apiserver', 'strace'] }),
   check('node-versions', 45, 'workarounds that a version of Node.js breaks', campaign('node-versions'), { gate: 'never', usesOwnNode: true }),
   check('browser', 80, 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
   check('packages', 205, 'packages and examples that fail once installed', 'npm test -- test/packages examples/ --timeout 400', { gate: 'change, last' }),

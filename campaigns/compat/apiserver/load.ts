@@ -22,7 +22,7 @@ const COLLECTIONS = [
 const EVENTS = '/api/v1/namespaces/default/events'
 const LEADER_LEASES = '/apis/coordination.k8s.io/v1/namespaces/kube-system/leases'
 
-/** The defaults of kube-controller-manager, which exits if it cannot renew its Lease within the deadline. */
+/** The defaults of kube-controller-manager, which exits if it has tried to renew its Lease for `deadlineMs`. */
 export const RENEWAL = Object.freeze({ periodMs: 2000, timeoutMs: 5000, deadlineMs: 10_000 })
 
 const REQUEST_TIMEOUT_MS = 20_000
@@ -35,6 +35,8 @@ export interface Failure {
   readonly message: string
   /** The time from the last fault before the request's response to that response. */
   readonly afterMs: number
+  /** True for a client's last request, so that the run does not show when failures stop. */
+  readonly isAtEnd: boolean
 }
 
 /** What the API server's clients saw. */
@@ -43,6 +45,7 @@ export interface Observations {
   readonly requests: number
   readonly failures: readonly Failure[]
   readonly maxRequestMs: number
+  readonly slowestRequest: string
   readonly maxRenewalGapMs: number
   readonly probes: number
   readonly failedProbes: readonly Failure[]
@@ -65,6 +68,7 @@ export class Load {
     requests: 0,
     failures: [] as Failure[],
     maxRequestMs: 0,
+    slowestRequest: '',
     maxRenewalGapMs: 0,
     probes: 0,
     failedProbes: [] as Failure[],
@@ -133,15 +137,16 @@ export class Load {
       return status < 300 ? (JSON.parse(body) as ApiObject) : undefined
     }
     const created = await write('POST', collection, { annotations: { write: 'ADDED' } })
-    if (created === undefined) return
+    if (created === undefined || this.#isDone) return
     const { resourceVersion } = created.metadata
-    if (!(await write('PUT', path, { resourceVersion, annotations: { write: 'MODIFIED' } }))) return
+    if (!(await write('PUT', path, { resourceVersion, annotations: { write: 'MODIFIED' } })) || this.#isDone)
+      return
     const { status, body } = await this.#send('GET', path)
     if (status === 200) this.#history.read(name, lastWriteOf(JSON.parse(body) as ApiObject))
     else if (status === 404) this.#history.read(name, undefined)
-    await this.#send('POST', EVENTS, { metadata, involvedObject: metadata })
-    await this.#send('GET', `${collection}?limit=10`)
-    await write('DELETE', path)
+    if (!this.#isDone) await this.#send('POST', EVENTS, { metadata, involvedObject: metadata })
+    if (!this.#isDone) await this.#send('GET', `${collection}?limit=10`)
+    if (!this.#isDone) await write('DELETE', path)
   }
 
   async #renewLease(): Promise<void> {
@@ -165,7 +170,7 @@ export class Load {
 
   async #probe(): Promise<void> {
     for (; !this.#isDone; await sleep(PROBE_PERIOD_MS)) {
-      const { status, body } = await this.#server.call('GET', '/readyz')
+      const { status, body } = await this.#server.call('GET', '/readyz').catch(noResponse)
       this.#seen.probes++
       if (status !== 200)
         this.#seen.failedProbes.push(
@@ -193,9 +198,13 @@ export class Load {
   ): Promise<ApiResponse> {
     const startedAt = performance.now()
     const query = `${path.includes('?') ? '&' : '?'}timeout=${timeoutMs}ms`
-    const { status, body } = await this.#server.call(method, path + query, object)
+    const { status, body } = await this.#server.call(method, path + query, object).catch(noResponse)
     this.#seen.requests++
-    this.#seen.maxRequestMs = Math.max(this.#seen.maxRequestMs, performance.now() - startedAt)
+    const elapsedMs = performance.now() - startedAt
+    if (elapsedMs > this.#seen.maxRequestMs) {
+      this.#seen.maxRequestMs = elapsedMs
+      this.#seen.slowestRequest = `${method} ${path}, until ${Math.round(this.#sinceFaultMs)} ms after a fault`
+    }
     if (status >= 300) {
       const message = /"message":"((?:\\.|[^"\\])*)"/.exec(body)?.[1] ?? body.trim()
       this.#seen.failures.push(this.#failure(`${method} ${status} ${message}`))
@@ -204,9 +213,18 @@ export class Load {
   }
 
   #failure(message: string): Failure {
-    const now = performance.now()
-    return { message, afterMs: now - (this.#faultTimes.at(-1) ?? now) }
+    return { message, afterMs: this.#sinceFaultMs, isAtEnd: this.#isDone }
   }
+
+  get #sinceFaultMs(): number {
+    const now = performance.now()
+    return now - (this.#faultTimes.at(-1) ?? now)
+  }
+}
+
+/** The API server closes the connection if a request times out while it writes the response. */
+function noResponse({ message }: Error): ApiResponse {
+  return { status: 599, body: message }
 }
 
 function lastWriteOf({ metadata }: ApiObject): Write {

@@ -5,13 +5,15 @@ const FIGURES: Readonly<Record<string, (seen: Observations) => string>> = {
   Requests: ({ requests }) => count(requests),
   'Failed requests': ({ failures }) => count(failures.length),
   'Last failure after a fault (s)': ({ failures }) =>
-    failures.length > 0 ? seconds(lastFailureMs(failures)) : 'none',
+    failures.length > 0
+      ? seconds(lastFailureMs(failures)) + (failures.some(({ isAtEnd }) => isAtEnd) ? ' (end of run)' : '')
+      : 'none',
   'Longest request (s)': ({ maxRequestMs }) => seconds(maxRequestMs),
   'Longest time between Lease renewals (s)': ({ maxRenewalGapMs }) => seconds(maxRenewalGapMs),
   'Failed `/readyz` probes': ({ failedProbes, probes }) => `${failedProbes.length} of ${probes}`,
   'Watches that ended': ({ endedWatches }) => count(endedWatches),
   'Longest wait for a watch event (s)': ({ maxEventDelayMs, missingEvents }) =>
-    (missingEvents > 0 ? 'over ' : '') + seconds(maxEventDelayMs),
+    seconds(maxEventDelayMs) + (missingEvents > 0 ? ' (end of run)' : ''),
   'Watch events not delivered': ({ missingEvents }) => count(missingEvents),
   'Writes lost or applied twice': ({ anomalies }) => count(anomalies.length),
 }
@@ -30,7 +32,9 @@ export function summaryOf(seen: Observations): string {
     return `${alike.length} x, until ${seconds(lastFailureMs(alike))} s: ${message}`
   })
   const figures = Object.entries(FIGURES).map(([name, figure]) => `${name}: ${figure(seen)}`)
-  return [...figures, ...errors, ...seen.anomalies].map((line) => `  ${line}`).join('\n')
+  return [...figures, `The longest request was ${seen.slowestRequest}`, ...errors, ...seen.anomalies]
+    .map((line) => `  ${line}`)
+    .join('\n')
 }
 
 function lastFailureMs(failures: readonly Failure[]): number {

@@ -54,7 +54,7 @@ function judge(checks: Checks, fault: Fault, seen: Observations): void {
   atMost('no watch ends', seen.endedWatches, 0)
   atMost('watches report every write', seen.missingEvents, 0)
   atMost('watches do not stall', seen.maxEventDelayMs, RECOVERY_MS)
-  atMost('a controller keeps its Lease', seen.maxRenewalGapMs, RENEWAL.deadlineMs)
+  atMost('a controller keeps its Lease', seen.maxRenewalGapMs, RENEWAL.periodMs + RENEWAL.deadlineMs)
   atMost('no request hangs', seen.maxRequestMs, RECOVERY_MS)
   if (fault === 'rolling restart') {
     atMost('no request fails', seen.failures.length, 0)
