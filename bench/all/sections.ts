@@ -14,7 +14,7 @@ import { type Result, workloadTables } from '../workloads/table.ts'
 import type { Programs } from './programs.ts'
 import * as tables from './tables.ts'
 
-type Tool = 'etcd' | 'go' | 'h2load' | 'haproxy' | 'nginx' | 'protoc' | 'strace'
+type Tool = 'etcd' | 'go' | 'h2load' | 'haproxy' | 'kube-apiserver' | 'nginx' | 'protoc' | 'strace'
 
 export interface Context {
   readonly programs: Programs
@@ -62,7 +62,7 @@ export const SECTIONS: readonly Section[] = Object.freeze<Section[]>([
   { name: 'throughput', seconds: 80, measure: throughput },
   { name: 'failover', seconds: 95, measure: failover },
   { name: 'faults', seconds: 170, needs: ['etcd', 'go'], measure: faults },
-  { name: 'kubernetes', seconds: 300, needs: ['etcd', 'strace'], measure: kubernetes },
+  { name: 'kubernetes', seconds: 300, needs: ['etcd', 'kube-apiserver', 'strace'], measure: kubernetes },
   { name: 'deletes', seconds: 230, needs: ['etcd'], measure: deletes },
   { name: 'overload', seconds: 600, needs: ['etcd'], measure: overload },
   { name: 'recovery', seconds: 250, needs: ['etcd'], diskBytes: 6e9, measure: recovery },

@@ -127,6 +127,8 @@ async function restart(run: Run): Promise<void> {
 async function replace(run: Run): Promise<void> {
   const { cluster } = run
   if (cluster.nodes.length === 1) return
+  // etcd rejects changes of membership for five seconds after a restart, which must not count.
+  if (cluster.name === 'etcd') await sleep(5000)
   const node = await followerOf(cluster)
   await observe(run, 'replace a node', async () => {
     await node.stop('SIGKILL')
