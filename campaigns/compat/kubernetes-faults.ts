@@ -3,8 +3,7 @@ import { join } from 'node:path'
 import { Command } from 'commander'
 import { startBalsa } from '../../bench/clusters/balsa.ts'
 import { startEtcd } from '../../bench/clusters/etcd.ts'
-import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
-import { FAULTS, FULL, observe, QUICK } from './apiserver/faults.ts'
+import { clusterOptions, FAULTS, FULL, observe, QUICK } from './apiserver/faults.ts'
 import type { Observations } from './apiserver/load.ts'
 import { summaryOf, tableOf } from './apiserver/report.ts'
 import { apiServerProgram } from './apiserver/server.ts'
@@ -29,8 +28,10 @@ for (const fault of FAULTS) {
   for (const store of ['Balsa', 'etcd']) {
     const name = `${store}, ${fault}`
     console.error(name)
-    const dir = temporaryDirectory()
-    await using cluster = await (store === 'etcd' ? startEtcd({ dir, program: etcd }) : startBalsa({ dir }))
+    const options = clusterOptions()
+    await using cluster = await (store === 'etcd'
+      ? startEtcd({ ...options, program: etcd })
+      : startBalsa(options))
     const seen = await observe(apiServer, cluster, fault, quick ? QUICK : FULL)
     console.error(summaryOf(seen))
     runs.set(name, seen)

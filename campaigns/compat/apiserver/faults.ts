@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Cluster } from '../../../bench/clusters/cluster.ts'
+import type { Cluster, ClusterOptions } from '../../../bench/clusters/cluster.ts'
+import { ETCD_KV, type NodeProcess } from '../../../bench/clusters/node.ts'
 import { slowSyncs } from '../../../bench/clusters/slow-syncs.ts'
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts'
 import { Load, type Observations } from './load.ts'
 import { KubeApiServer } from './server.ts'
 
@@ -26,6 +28,11 @@ export const QUICK: Size = { rollingRestarts: 1, crashes: 1, hungMs: 12_000 }
 
 export const FAULTS = ['rolling restart', 'crashed leader', 'hung disk'] as const
 export type Fault = (typeof FAULTS)[number]
+
+/** Not the benchmarks' ports: one of them could take a stopped node's port, and the API server would write to both stores. */
+export function clusterOptions(): ClusterOptions {
+  return { dir: temporaryDirectory(), basePort: 18_001 }
+}
 
 /**
  * Runs a new API server through a fault. One that has seen another fault has moved its watches off the affected nodes.
@@ -52,9 +59,7 @@ async function roll(cluster: Cluster, { rollingRestarts }: Size, begin: () => vo
     for (const node of [...cluster.nodes.filter((each) => each !== leader), leader]) {
       begin()
       await node.stop('SIGTERM')
-      cluster.start(node)
-      await node.serving(START_TIMEOUT_MS)
-      await sleep(SETTLE_MS)
+      await startAgain(cluster, node)
     }
   }
 }
@@ -65,10 +70,21 @@ async function crashLeaders(cluster: Cluster, { crashes }: Size, begin: () => vo
     begin()
     await leader.stop('SIGKILL')
     await sleep(DOWN_MS)
-    cluster.start(leader)
-    await leader.serving(START_TIMEOUT_MS)
-    await sleep(SETTLE_MS)
+    await startAgain(cluster, leader)
   }
+}
+
+async function startAgain(cluster: Cluster, node: NodeProcess): Promise<void> {
+  cluster.start(node)
+  await node.serving(START_TIMEOUT_MS)
+  const ids = new Set(await Promise.all(cluster.nodes.map(clusterIdOf)))
+  assert.equal(ids.size, 1, `another cluster has taken ${node.address}`)
+  await sleep(SETTLE_MS)
+}
+
+async function clusterIdOf({ client }: NodeProcess): Promise<number> {
+  const request = { key: Buffer.from('probe'), serializable: true }
+  return (await client.call<{ header: { clusterId: number } }>(ETCD_KV.Range!, request)).header.clusterId
 }
 
 async function hangFollower(cluster: Cluster, { hungMs }: Size, begin: () => void): Promise<AsyncDisposable> {

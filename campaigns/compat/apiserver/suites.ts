@@ -5,7 +5,7 @@ import { isInstalled } from '../../../test/support/programs.ts'
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts'
 import { buildPrevious } from '../../release/previous.ts'
 import { type Checks, MissingDependencyError, type Suite } from '../suite.ts'
-import { type Fault, FAULTS, FULL, observe } from './faults.ts'
+import { clusterOptions, type Fault, FAULTS, FULL, observe } from './faults.ts'
 import { CLIENTS, type Observations, RENEWAL } from './load.ts'
 import { summaryOf } from './report.ts'
 import { apiServerProgram } from './server.ts'
@@ -21,7 +21,7 @@ export const apiServerFaults: Suite = {
     if (!(await isInstalled('strace', '-V'))) throw new MissingDependencyError('strace is not installed')
     const program = await apiServerProgram()
     for (const fault of FAULTS) {
-      await using cluster = await startBalsa({ dir: temporaryDirectory() })
+      await using cluster = await startBalsa(clusterOptions())
       judge(checks, fault, await observe(program, cluster, fault, FULL))
     }
   },
@@ -37,7 +37,7 @@ export const apiServerUpgrade: Suite = {
     const previous = resolve(tree, 'dist/cli/main.js')
     let installed = previous
     await using cluster = await startBalsa({
-      dir: temporaryDirectory(),
+      ...clusterOptions(),
       cli: previous,
       launcher: (_id, command) => command.map((word) => (word === previous ? installed : word)),
     })
