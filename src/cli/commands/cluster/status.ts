@@ -216,8 +216,8 @@ function upgradeLines(status: ClusterStatus): string[] {
     ]
   if (versions.length < 2) return []
   return [
-    `The nodes run different versions (${versions.join(', ')}). The feature level is ${level}; ` +
-      'new features stay disabled until all nodes are upgraded.',
+    `The nodes run different versions (${versions.join(', ')}). The feature level is ${level}, ` +
+      'and can rise only after all nodes are upgraded.',
   ]
 }
 
