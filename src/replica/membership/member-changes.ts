@@ -110,7 +110,7 @@ export class MemberChanges {
     }
     const repeated = changes.filter(({ action, id }) => action === 'replace' && this.#isReplacementInUse(id))
     for (const { id } of repeated) {
-      if (!this.#progressOf(id).connected) return invalid(notReconnected(id))
+      if (!this.#progressOf(id).connected) return invalid(this.#notReconnected(id))
       // The connection to a machine that has lost power stays open for a while.
       if (surveyed === undefined) followers.forget(id)
       else if (surveyed(id) === 'silent') return refusal('UNAVAILABLE', describeImpaired([id], surveyed))
@@ -349,7 +349,7 @@ export class MemberChanges {
     if (tooOld !== undefined) return tooOld
     if (type !== 'replace') return { type, id, contact }
     const newIdentity = peers.newIdentityOf(id)
-    if (newIdentity === undefined) return notReconnected(id)
+    if (newIdentity === undefined) return this.#notReconnected(id)
     const { incarnation, clientAddress } = newIdentity
     return { type: 'learner', id, contact: { ...contact, incarnation, clientAddress } }
   }
@@ -403,10 +403,15 @@ export class MemberChanges {
       entriesBehind: matchIndex === undefined ? 0 : lastIndex - matchIndex,
     }
   }
-}
 
-function notReconnected(id: NodeId): string {
-  return `${id} has not reconnected with a new data directory: start it with an empty one`
+  #notReconnected(id: NodeId): string {
+    const { members, peers } = this.#deps
+    const message = `${id} has not reconnected with a new data directory: start it with an empty one`
+    // An empty node knows only its --peers, so it refuses a leader that joined later, and never shows it the directory.
+    if (!peers.view().find((peer) => peer.id === id)?.refusal) return message
+    const remedy = 'run `balsa transfer-leader` with a member that it lists, and try again'
+    return `${message}. If you have, and its --peers lacks the leader ${members.self}, ${remedy}`
+  }
 }
 
 /** Detects a repeated change, which is a no-op. */

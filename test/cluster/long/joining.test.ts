@@ -34,6 +34,31 @@ describe('membership changes', () => {
     await cluster.converged()
   })
 
+  it('explains how to replace a founder while a later member leads', async () => {
+    await using cluster = await TestCluster.start()
+    const client = cluster.client()
+    const [founder, , victim] = cluster.nodes
+    await cluster.join('n4', founder!)
+    await cluster.until(
+      'n4 to vote',
+      async () => (await memberSummary(client)) === 'n1 n2 n3 n4' || undefined,
+    )
+    await client.transferLeader('n4')
+    await victim!.kill()
+    await rm(victim!.dataDir, { recursive: true })
+    victim!.start()
+    const replace = () => client.changeMembers([{ action: 'replace', id: victim!.id }])
+    await cluster.until('the advice', () =>
+      replace().then(
+        () => undefined,
+        ({ message }: Error) => /lacks the leader n4, run `balsa transfer-leader`/.test(message) || undefined,
+      ),
+    )
+    await client.transferLeader(founder!.id)
+    await cluster.until('the replacement', () => replace().catch(() => undefined))
+    await cluster.converged()
+  })
+
   it('a node that lost its disk rejoins in its old place', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
