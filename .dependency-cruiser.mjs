@@ -66,7 +66,7 @@ export default {
     allow('^(bench|campaigns)/', '.'),
     { from: { pathNot: RAFT }, to: { path: COMMON } },
     allow('^src/(backup|console|requests|server|standby|telemetry)/', '^src/resources/'),
-    allow('^src/(backup|cli|requests|server|standby|storage|telemetry)/', '^src/workarounds/'),
+    allow('^src/(backup|cli|requests|server|standby|storage|telemetry|tools)/', '^src/workarounds/'),
     allow('^src/resources/packages/', '^src/workarounds/x25519-warning\\.ts$'),
     allow('^src/resources/packages/grpc-adapters\\.ts$', '^src/rpc/grpc-js/'),
     // Packages and Node's own modules.

@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { Relay } from '../../src/tools/chaos/index.ts'
+import { resetSocket } from '../../src/workarounds/reset-socket.ts'
 import type { NodeProcess } from './node.ts'
 import { dropPackets } from './packet-loss.ts'
 
@@ -106,7 +107,7 @@ export class Network implements AsyncDisposable {
     const from = this.#nodes.find((node) => this.peerAddress(node) === named) ?? callerOf(socket, this.#nodes)
     if (from === undefined) return void socket.destroy()
     const onward = connect({ host: HOST, port: this.#portBetween(from, to), noDelay: true })
-    onward.on('error', () => socket.resetAndDestroy())
+    onward.on('error', () => resetSocket(socket))
     socket.on('close', () => onward.destroySoon())
     onward.write(head)
     socket.pipe(onward).pipe(socket)

@@ -1,5 +1,6 @@
 import { connect, createServer, type AddressInfo, type Server, type Socket } from 'node:net'
 import { type Clock, systemClock, type Timer } from '../../../common/clock.ts'
+import { resetSocket } from '../../../workarounds/reset-socket.ts'
 import { type LinkFaults, linkState, NO_LINK_FAULTS, type LinkState } from './link-faults.ts'
 
 const HOST = '127.0.0.1'
@@ -124,7 +125,7 @@ export class Relay {
     if (forward().cut || reverse().cut) return
     const port = this.#options.nodes.get(to)!
     const upstream = connect({ host: HOST, port, allowHalfOpen: true, noDelay: true })
-    upstream.on('error', () => downstream.resetAndDestroy())
+    upstream.on('error', () => resetSocket(downstream))
     const common = { clock: this.#clock, random: this.#random }
     connection.flows = [
       new Flow({
