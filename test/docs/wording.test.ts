@@ -59,9 +59,10 @@ function matchesOf(pattern: RegExp, pages: readonly string[], exempt: string | R
 }
 
 describe('the manual', () => {
-  it('names commits only in the table of versions, and beside measurements', () => {
-    const pages = PAGES.filter((page) => page !== 'docs/performance.md')
-    assert.deepEqual(matchesOf(COMMIT, pages, sectionOf('CHANGELOG.md', 'Versions')), [])
+  it('names commits only in the table of versions, and once for all measurements', () => {
+    const [, measured] = /Measured on commit (\w+)/.exec(textOf('docs/performance.md'))!
+    const exempt = sectionOf('CHANGELOG.md', 'Versions')
+    assert.deepEqual(matchesOf(COMMIT, PAGES, exempt), [`docs/performance.md: ${measured}`])
   })
 
   it('gives every recorded release a version', () => {
@@ -87,7 +88,7 @@ describe('the manual', () => {
 
   it('names older releases only on the page on upgrading', () => {
     const { version } = JSON.parse(textOf('package.json')) as { version: string }
-    const named = matchesOf(RELEASE, manualWithout('upgrade', 'performance'))
+    const named = matchesOf(RELEASE, manualWithout('upgrade'))
     assert.deepEqual(
       named.filter((match) => !match.endsWith(` ${version}`)),
       [],
