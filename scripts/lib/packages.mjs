@@ -22,6 +22,7 @@ const CLIENT_PAGES = {
   'docs/client.md': 'Guide',
   'docs/transactions.md': 'Transactions and counters',
   'docs/client-reference.md': 'API reference',
+  'docs/guarantees.md': 'Guarantees',
   'docs/errors.md': 'Errors',
   'docs/recipes.md': 'Recipes',
   'docs/client-monitoring.md': 'Monitoring',
