@@ -8,9 +8,9 @@ async function socketPair(): Promise<{ near: Socket; far: Socket }> {
   const server = createServer()
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const far = connect((server.address() as AddressInfo).port, '127.0.0.1').resume()
-  const [[near]] = await Promise.all([once(server, 'connection'), once(far, 'connect')])
+  const [accepted] = await Promise.all([once(server, 'connection'), once(far, 'connect')])
   server.close()
-  return { near: near as Socket, far }
+  return { near: accepted[0] as Socket, far }
 }
 
 describe('resetSocket', () => {
