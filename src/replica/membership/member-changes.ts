@@ -406,7 +406,11 @@ export class MemberChanges {
 
   #notReconnected(id: NodeId): string {
     const { members, peers } = this.#deps
-    const message = `${id} has not reconnected with a new data directory: start it with an empty one`
+    const problem = `${id} has not reconnected with a new data directory`
+    // After a mistyped id, the usual advice would cost the cluster a second member.
+    if (this.#progressOf(id).connected)
+      return `${problem}, and is still connected with its old one: check in \`balsa status\` which node to replace`
+    const message = `${problem}: start it with an empty one`
     // An empty node knows only its --peers, so it refuses a leader that joined later, and never shows it the directory.
     if (!peers.view().find((peer) => peer.id === id)?.refusal) return message
     const remedy = 'run `balsa transfer-leader` with a member that it lists, and try again'

@@ -149,6 +149,15 @@ describe('membership changes', () => {
     assert.equal(leading.requested.length, 1)
   })
 
+  it('never advise emptying a member that is connected', async () => {
+    const leading = new LeaderFixture()
+    for (const id of ['n1', 'n2']) {
+      const { message } = (await leading.request('replace', id))!
+      assert.match(message, /is still connected with its old one: check in `balsa status`/)
+      assert.doesNotMatch(message, /empty/)
+    }
+  })
+
   it('are refused with an explanation', async () => {
     const leading = new LeaderFixture()
     const messages = [
