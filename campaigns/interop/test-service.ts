@@ -55,7 +55,7 @@ const definition = loadSync(fileURLToPath(new URL('testing.proto', import.meta.u
 /** `grpc.testing.TestService`, which every gRPC implementation can serve and call. */
 export const testService = definition['grpc.testing.TestService'] as ServiceDefinition
 
-/** Implements the service as specified, except that responses are never compressed. */
+/** Implements the service as specified, except that responses are never compressed, and an empty upload gets none. */
 export const testServiceImplementation: UntypedServiceImplementation = {
   emptyCall(_call: ServerUnaryCall<object, object>, done: sendUnaryData<object>) {
     done(null, {})
@@ -71,7 +71,10 @@ export const testServiceImplementation: UntypedServiceImplementation = {
   streamingInputCall(call: ServerReadableStream<SimpleRequest, Response>, done: sendUnaryData<Response>) {
     let size = 0
     call.on('data', ({ payload }: SimpleRequest) => (size += payload?.body?.length ?? 0))
-    call.on('end', () => done(null, { aggregatedPayloadSize: size }))
+    // Go's cancel_after_begin ends its empty stream after canceling it, and fails if the response wins that race.
+    call.on('end', () => {
+      if (size > 0) done(null, { aggregatedPayloadSize: size })
+    })
   },
 
   async streamingOutputCall(call: ServerWritableStream<StreamingRequest, Response>) {
