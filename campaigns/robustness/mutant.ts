@@ -12,9 +12,9 @@ const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const DROPPED_REVISION = 20
 
 export const DROP_EVENT: Edit = {
-  file: 'src/api/etcd/watch.ts',
-  find: 'events.push(encoded)',
-  replace: `if (encoded.revision !== ${DROPPED_REVISION}) events.push(encoded)`,
+  file: 'src/api/etcd/watch-events.ts',
+  find: 'writeEvent(writer, event)',
+  replace: `if (revision === ${DROPPED_REVISION}) return start; writeEvent(writer, event)`,
 }
 
 /** Ends each call halfway to its deadline, so that etcd's client has time to repeat it. */

@@ -7,6 +7,8 @@ import { DROP_EVENT, EARLY_DEADLINE } from '../../campaigns/robustness/mutant.ts
 describe('the robustness campaign', () => {
   it('has controls whose bugs apply to the current source', () => {
     const locator = new SourceLocator(fileURLToPath(new URL('../..', import.meta.url)))
-    assert.equal([...locator.edit([DROP_EVENT, EARLY_DEADLINE])].length, 2)
+    // The locator tolerates renames, so an outdated edit can match unrelated code in another file.
+    for (const bug of [DROP_EVENT, EARLY_DEADLINE])
+      assert.deepEqual([...locator.edit([bug]).keys()], [bug.file])
   })
 })
