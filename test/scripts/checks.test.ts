@@ -55,6 +55,18 @@ describe('the table of checks', () => {
     else assert.equal(table.replaceAll(/ +/g, ' '), rows.replaceAll(/ +/g, ' '))
   })
 
+  it('adds up to the totals in docs/testing.md', () => {
+    const page = read('docs/testing.md').replaceAll('\n', ' ')
+    const repeated = CHECKS.filter(({ usesOwnNode }) => !usesOwnNode)
+    const [first, other] = [CHECKS, repeated].map((checks) => Math.round(secondsOf(checks) / 3600))
+    const everyCommit = CHECKS.filter(({ gate }) => gate === 'always' || gate === 'if time')
+    for (const total of [
+      `add up to ${first} hours on Node.js ${SHIPPED_MAJOR}, and ${other} more on each other version`,
+      `take ${Math.round(secondsOf(everyCommit) / 60)} of the gate's`,
+    ])
+      assert.ok(page.includes(total), `the page should say: ${total}`)
+  })
+
   it('decides what the nightly workflow excludes', () => {
     const file = '.github/workflows/nightly.yml'
     const [exclusions] = /--skip .*/.exec(read(file))!
