@@ -270,8 +270,9 @@ export class Recorder implements Observer {
 
   #writeOf({ fast, session, sequence, operation }: Command): Write | undefined {
     const keys = fast ? fastKeys(operation) : undefined
-    if (keys === undefined) return undefined
     const name = `${session}/${sequence}`
+    // A client may retry a fast write as an ordinary one, and only that entry may survive.
+    if (keys === undefined) return this.#writes.get(name)
     const value = operation.type === 'put' ? Buffer.from(operation.value).toString() : undefined
     if (!this.#writes.has(name)) this.#writes.set(name, { keys, value })
     return this.#writes.get(name)
