@@ -87,11 +87,15 @@ export class Projection {
     }, 0)
   }
 
-  /** A founder may lose a disk before that has taken part. */
+  /** A founder may lose a disk before that has taken part, even if the others have recorded it. */
   #founderOf(id: string): number {
     const disks = this.#recorder.disks.filter((disk) => disk.id === id && disk.isFounder)
     const hasActed = (disk: Disk) => this.#steps.some(({ name, n }) => n === disk && name !== 'expectLog')
-    return (disks.find(hasActed) ?? disks.at(-1))?.incarnation ?? 0
+    const isRecorded = (disk: Disk) =>
+      this.#steps.some(
+        ({ configuration }) => configuration?.contacts.get(id)?.incarnation === disk.incarnation,
+      )
+    return (disks.find(hasActed) ?? disks.find(isRecorded) ?? disks.at(-1))?.incarnation ?? 0
   }
 
   #numberOf(disk: Pick<Disk, 'id' | 'incarnation'>): number {
