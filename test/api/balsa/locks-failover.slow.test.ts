@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { LockStore } from '../../../src/api/balsa/locks/store.ts'
+import { Staleness } from '../../../src/replica/lifecycle/staleness.ts'
 import { allFeatures, LiveCluster } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
@@ -29,7 +30,9 @@ describe('a waiting call of the Locks service', () => {
     })
   }
 
-  it('is sent elsewhere by a node that has no leader', async (t) => {
+  it('is sent elsewhere by a node that has no leader, even before that node is stale', async (t) => {
+    // A stale node ends its waits too, but with a short election timeout that comes seconds later.
+    t.mock.method(Staleness.prototype, 'update', () => {})
     await using cluster = await LiveCluster.start(temporaryDirectory(), 2, 'leaderless')
     const { mock } = t.mock.method(LockStore.prototype, 'supervise')
     using grpc = new LocksClient(cluster.addresses.slice(0, 1))
