@@ -38,11 +38,13 @@ export class Balancer {
   networkOfClient(): Pick<Network, 'dialer'> {
     const { ids, network } = this.#world
     const unluckyByPath = new Map<string, number>()
+    // By chance alone, few runs would have a client with the worst luck.
+    const hasWorstLuck = this.#rng.chance(0.5)
     const pick = (path: string): NodeId => {
       const unlucky = unluckyByPath.get(path) ?? 0
-      const id = this.#rng.pick(
-        ids.filter((each) => unlucky < MAX_UNLUCKY_CONNECTIONS || !this.#isImpaired(each)),
-      )
+      const allowed = ids.filter((each) => unlucky < MAX_UNLUCKY_CONNECTIONS || !this.#isImpaired(each))
+      const impaired = allowed.filter(this.#isImpaired)
+      const id = this.#rng.pick(hasWorstLuck && impaired.length > 0 ? impaired : allowed)
       unluckyByPath.set(path, this.#isImpaired(id) ? unlucky + 1 : 0)
       return id
     }
