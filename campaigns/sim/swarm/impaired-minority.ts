@@ -106,9 +106,9 @@ export class ImpairedMinority {
     await this.#phase.retry(() => held.release())
     await turn
     this.#phase.begin("an operator's call", boundMs)
-    await this.#phase.retry(() => this.#callAsOperator(false))
+    await this.#callAsOperator(false)
     // Behind a load balancer, a write relies on HTTP/2's handshake, which is not simulated.
-    if (this.#balancer === undefined) await this.#phase.retry(() => this.#callAsOperator(true))
+    if (this.#balancer === undefined) await this.#callAsOperator(true)
 
     for (const [id, impairment] of this.#victims) {
       // Only its own keepalive protects etcd's client from these.
@@ -147,13 +147,16 @@ export class ImpairedMinority {
     const { ids, network } = this.#entrance([...this.#victims.keys(), ...world.ids])
     const connector = joinerConnector(world, process, network)
     const runtime = { clock: process.clock, identify: joinerIdentifier({ network }, process) }
-    return callCluster(runtime, {
-      endpoints: ids.map((id) => clientAddress(id)),
-      timeoutMs: 5000,
-      isWrite,
-      send: (endpoint, remainingMs) =>
-        connector.askMembers(endpoint, { changes: [], force: false }, remainingMs),
-    })
+    // The retries share one view of the network, so its limit on bad luck covers them together.
+    return this.#phase.retry(() =>
+      callCluster(runtime, {
+        endpoints: ids.map((id) => clientAddress(id)),
+        timeoutMs: 5000,
+        isWrite,
+        send: (endpoint, remainingMs) =>
+          connector.askMembers(endpoint, { changes: [], force: false }, remainingMs),
+      }),
+    )
   }
 
   /** etcd's Go client repeats a write at another node only after this one error. */
