@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { Relay } from '../../src/tools/chaos/index.ts'
-import { BalsaClient, type ClusterStatus } from '../../src/index.ts'
+import { BalsaClient } from '../../src/index.ts'
+import { Leader } from '../../src/raft/leader.ts'
+import { EntryKind } from '../../src/raft/types.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { reservePorts } from '../support/ports.ts'
 import { until } from '../support/until.ts'
@@ -37,7 +39,7 @@ it('a write that takes several election timeouts to transmit keeps the leader an
     const status = await client.status()
     return status.nodes.length === 3 && status.nodes.every(({ health }) => health === 'serving') && status
   })
-  const leader = (status: ClusterStatus) => status.nodes.find(({ role }) => role === 'leader')
+  const { mock } = t.mock.method(Leader.prototype, 'propose')
 
   const how = { delayMs: 0, lossRate: 0, mbitPerSecond: MBIT_PER_SECOND }
   relay.setFaults({ cuts: [], slow: Object.fromEntries(ids.map((id) => [id, how])) })
@@ -48,7 +50,6 @@ it('a write that takes several election timeouts to transmit keeps the leader an
 
   const after = await client.status()
   assert.deepEqual([after.leader, after.term], [before.leader, before.term])
-  // A session, the write itself, and one cluster timestamp per second.
-  const entries = leader(after)!.lastIndex! - leader(before)!.lastIndex!
-  assert.ok(entries < 2 + (performance.now() - began) / 1000 + 1, `${entries} entries`)
+  const proposed = mock.calls.flatMap(({ result }) => result ?? [])
+  assert.equal(proposed.filter(({ kind }) => kind === EntryKind.Command).length, 1)
 })
