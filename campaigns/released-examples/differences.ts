@@ -1,15 +1,8 @@
 import type { Entry } from '../../src/index.ts'
 import type { Fault, Outcome } from '../../test/example-effects/scenario.ts'
 
-const FINISHED_JOB_IS_NOT_REPEATED = ['effects: A, B → A']
-
 /** The previous release's wrong results, by scenario. The changelog must list each correction. */
-export const CORRECTIONS: Readonly<Record<string, readonly string[]>> = {
-  'README.md: Run a job once [outage]': FINISHED_JOB_IS_NOT_REPEATED,
-  'README.md: Run a job once [pause]': FINISHED_JOB_IS_NOT_REPEATED,
-  'docs/recipes.md: NestJS [outage]': FINISHED_JOB_IS_NOT_REPEATED,
-  'docs/recipes.md: NestJS [pause]': FINISHED_JOB_IS_NOT_REPEATED,
-}
+export const CORRECTIONS: Readonly<Record<string, readonly string[]>> = {}
 
 /** What a user would notice after replacing the library. Writing fewer entries breaks nothing. */
 export function differencesOf(before: Outcome, after: Outcome, fault: Fault): string[] {

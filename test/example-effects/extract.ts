@@ -57,7 +57,6 @@ const NOT_RUN = new Map([
   ['docs/chaos.md: As a library', 'it needs a cluster from `npm start`'],
   ['docs/test-clusters.md: Test clusters', 'it needs Vitest, and starts its own cluster'],
   ['docs/embedding.md: Embedding a node', 'it starts its own node'],
-  ['docs/deploy.md: Embedding a node', 'it is the same example, in the manual of 0.4.0'],
   ["docs/equivalents.md: client.lock('report', () => 'done')", 'its task does nothing'],
   ["docs/leases-and-locks.md: client.lock('a', ({ signal }) => …, { ttlMs: 5000 })", 'its task is left out'],
   ['examples/service/queue.ts', 'it runs as part of service.ts'],

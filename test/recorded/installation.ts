@@ -64,7 +64,8 @@ export class Installation implements AsyncDisposable {
     const [port, peerPort] = await reservePorts(2)
     const address = `127.0.0.1:${port}`
     const args = [
-      ...['serve', '--id', 'n1', '--data', data, '--cluster-name', clusterName, ...flags],
+      ...['serve', '--data', data, '--cluster-name', clusterName, ...flags],
+      ...(flags.includes('--id') ? [] : ['--id', 'n1']),
       ...['--listen', address, '--peer-listen', `127.0.0.1:${peerPort}`],
       ...['--min-free-bytes', '0', '--warm-up', 'off', '--log-level', 'fatal'],
     ]

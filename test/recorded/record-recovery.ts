@@ -20,8 +20,8 @@ import { recordSamples } from './record-samples.ts'
 import { addRecording, hasRecording, packDirectory } from './recording.ts'
 import { grantLease } from './small-cluster.ts'
 
-// Records the archives, backups and standbys of a release, for `recovery.ts`, and its samples, for `samples.test.ts`.
-// It adds whichever of the two is missing, and replaces nothing.
+// Records the archives, backups and standbys of a release, for `recovery.ts`, its samples, for `samples.test.ts`, and a
+// cluster that has grown, for `grown.test.ts`. It adds whichever of these is missing, and replaces nothing.
 //
 //     git worktree add ../old COMMIT && (cd ../old && npm ci && npm run build)
 //     node --import ./scripts/lib/erase-types.mjs test/recorded/record-recovery.ts ../old COMMIT
@@ -200,6 +200,20 @@ async function recordIncomplete(): Promise<void> {
   files.set('incomplete-backup', readFileSync(backup))
 }
 
+/** A cluster that n1 founded alone, and that n2 joined. */
+async function recordGrown(): Promise<void> {
+  await using release = install()
+  const [founderData, joinedData] = [temporaryDirectory(), temporaryDirectory()]
+  const founder = await release.start(founderData, 'grown')
+  await founder.client.put('greeting', 'hello')
+  const join = ['--id', 'n2', '--join', `127.0.0.1:${founder.port}`, '--join-as', 'learner']
+  const joined = await release.start(joinedData, 'grown', undefined, ...join)
+  await until('n2 to be ready', async () => (await fetch(`http://127.0.0.1:${joined.port}/readyz`)).ok)
+  await joined.stop()
+  await founder.stop()
+  files.set('founder.json', packDirectory(founderData)).set('joined.json', packDirectory(joinedData))
+}
+
 if (!hasRecording(commit, 'expected.json')) {
   await recordArchive()
   await recordEncrypted()
@@ -211,4 +225,5 @@ if (!hasRecording(commit, 'samples.json')) {
   await using release = install()
   for (const [name, content] of await recordSamples(release, BalsaClient)) files.set(name, content)
 }
+if (!hasRecording(commit, 'joined.json')) await recordGrown()
 for (const [name, content] of files) addRecording(commit, name, content)

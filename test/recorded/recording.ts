@@ -3,7 +3,13 @@ import { dirname, join } from 'node:path'
 import { gunzipSync, gzipSync } from 'node:zlib'
 
 /** The releases that `record-recovery.ts` has recorded. */
-export const RECORDED_RELEASES: readonly string[] = ['0a3e9326', '20f94b7f', 'c1ab673b', 'af3f5300']
+export const RECORDED_RELEASES: readonly string[] = [
+  '0a3e9326',
+  '20f94b7f',
+  'c1ab673b',
+  'af3f5300',
+  '42c4f64d',
+]
 
 /**
  * Reads data that earlier versions of Balsa left on disk, by data directory format. Recordings of a released format
