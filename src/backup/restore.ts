@@ -206,7 +206,8 @@ async function finishNodes(
   for (const disk of disks) await createLog(disk, boundary)
   signal?.throwIfAborted()
   for (const [i, { id }] of nodes.entries()) {
-    await writeIdentity(disks[i]!, newIdentity({ nodeId: id, clusterName, members }, draw()))
+    const identity = newIdentity({ nodeId: id, clusterName, members }, draw())
+    await writeIdentity(disks[i]!, { ...identity, restored: true })
   }
 }
 

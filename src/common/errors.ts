@@ -423,6 +423,8 @@ export interface OlderCopyOptions {
   readonly leftBehind?: boolean
   /** True if the cluster has replaced this node's directory with another one. Default: false. */
   readonly retired?: boolean
+  /** @internal True if the directory holds a second cluster, in the place of a member of the first. Default: false. */
+  readonly displaced?: boolean
 }
 
 /**
@@ -438,6 +440,8 @@ export class OlderCopyError extends StopError {
   readonly leftBehind: boolean
   /** @internal True if the cluster has replaced this directory, and so has everything that it acknowledged. */
   readonly retired: boolean
+  /** @internal True if this directory holds a second cluster, whose writes exist nowhere else. */
+  readonly displaced: boolean
   /** The message without the suggested command. */
   readonly finding: string
 
@@ -446,6 +450,7 @@ export class OlderCopyError extends StopError {
     this.finding = finding
     this.leftBehind = options.leftBehind ?? false
     this.retired = options.retired ?? false
+    this.displaced = options.displaced ?? false
   }
 }
 

@@ -167,7 +167,7 @@ const ROWS = {
     etcdAlarm: 'CORRUPT',
     text: ({ rivals }) =>
       `two clusters: this one was restored or recovered, but another still runs on ${rivals.join(' and ')}. ` +
-      'Stop the nodes of the one that you do not want, and start them with empty data directories',
+      'Stop the nodes of the one that you do not want, and start them with empty data directories and --join',
     effect: 'Clients may write to different clusters.',
   },
   'other cluster': {
@@ -175,7 +175,7 @@ const ROWS = {
     text: ({ node }) => `unreachable: ${node} belongs to another cluster`,
     effect: 'The node is lost to this cluster.',
     remedy:
-      'Decide which cluster to keep. Stop the nodes of the other one, and start them with empty data directories.',
+      'Decide which cluster to keep. Stop the nodes of the other one, and start them with empty data directories and `--join`: see `balsa help members`.',
   },
   'stray endpoint': {
     shownIn: 'cluster',

@@ -7,7 +7,12 @@ import { KV_LIMITS, KV_TUNING, type KvLimits, type KvTuning } from '../kv/limits
 import { type StoredRows, wholeRows } from '../kv/rows/loader.ts'
 import { KvStateMachine } from '../kv/state-machine.ts'
 import type { StateMachine } from '../kv/types.ts'
-import { configurationOf, type Configuration, type IndexedConfiguration } from '../raft/configuration.ts'
+import {
+  configurationOf,
+  type Configuration,
+  type IndexedConfiguration,
+  membersOf,
+} from '../raft/configuration.ts'
 import type { NodeId } from '../raft/types.ts'
 import {
   checkAnchor,
@@ -16,12 +21,14 @@ import {
   type FindCluster,
 } from '../storage/data-directory.ts'
 import type { Disk } from '../storage/disk.ts'
+import type { DirectoryIdentity } from '../storage/identity.ts'
 import { TRIM_STEP_BYTES } from '../storage/log/log-trimming.ts'
 import type { RecoveredLog } from '../storage/log/log-store.ts'
 import { migrateDirectory } from '../storage/migration/migrate.ts'
 import { SUMMARY_SETTINGS, type SummarySettings } from '../storage/state/row-summaries.ts'
 import type { StateStore } from '../storage/state/state-store.ts'
 import { Members } from './membership/members.ts'
+import { checkPeerList } from './membership/peer-list.ts'
 import { bufferBytes } from '../config/memory-buffers.ts'
 
 /** The verified contents of a data directory, from which a replica is built. */
@@ -65,8 +72,8 @@ export interface LoadOptions {
 export async function loadReplica(config: NodeConfig, options: LoadOptions): Promise<LoadedReplica> {
   const { disk, clock, logger } = options
   const progress = options.progress ?? startProgress(clock, logger)
-  const founders = [...config.peers.keys()]
-  const identity = { nodeId: config.id, clusterName: config.clusterName, members: founders }
+  const listed = [...config.peers.keys()]
+  const identity = { nodeId: config.id, clusterName: config.clusterName, members: listed }
   await migrateDirectory(disk, {
     ...identity,
     clock,
@@ -102,15 +109,12 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     })
     checkAnchor(machine.applied, recovered, directory.path)
     const configurations = allConfigurations(machine, recovered)
-    const { joined, alone } = directory.identity
-    // A node that was recovered as a new single-node cluster no longer has the founders as members.
-    const initial = joined ?? configurationOf(alone ? [config.id] : founders)
+    const { joined } = directory.identity
+    const initial = initialConfiguration(directory.identity, listed)
+    const current = configurations.at(-1)?.configuration ?? initial
+    checkPeerList(listed, directory, membersOf(current))
     return {
-      members: new Members(
-        config.id,
-        configurations.at(-1)?.configuration ?? initial,
-        joined === undefined ? config.peers : addressesIn(joined),
-      ),
+      members: new Members(config.id, current, joined === undefined ? config.peers : addressesIn(joined)),
       initial,
       directory,
       machine,
@@ -158,6 +162,14 @@ function refuseToFound({ path }: Disk): never {
   throw new ConfigurationError(
     `${path} is empty, and --bootstrap is off. Check --data, or add --join to join the running cluster.`,
   )
+}
+
+/** The founders keep their order in `--peers`, where they are listed. */
+function initialConfiguration(
+  { joined, members }: DirectoryIdentity,
+  listed: readonly NodeId[],
+): Configuration {
+  return joined ?? configurationOf(members.toSorted((a, b) => listed.indexOf(a) - listed.indexOf(b)))
 }
 
 /** Returns the state's configuration, whose entry may have been trimmed, followed by the later ones in the log. */

@@ -37,6 +37,8 @@ export interface DirectoryIdentity {
    * cluster's.
    */
   readonly alone: boolean
+  /** True if a restore created the directory. Releases before 0.6.0 neither write nor read it. */
+  readonly restored?: true
   /** Chosen at random on the first start (52 bits, never 0), so that peers notice if the directory was wiped. */
   readonly incarnation: number
 }
@@ -174,7 +176,9 @@ export async function readIdentity(
   const bytes = await disk.readFile(IDENTITY_FILE)
   if (bytes === undefined) return undefined
   const identity = decodeIdentity(disk, bytes, { former: false, format })
-  assertExpected(disk.path, identity, expected)
+  // Whether other members are acceptable depends on the log; see `checkPeerList`. Older formats had only founders.
+  const members = format === FORMAT_VERSION ? identity.members : expected.members
+  assertExpected(disk.path, identity, { ...expected, members })
   return identity
 }
 
@@ -241,7 +245,7 @@ function assertExpected(path: string, found: DirectoryIdentity, expected: Expect
   if (found.nodeId !== expected.nodeId) {
     throw new WrongDirectoryError(
       `${path} belongs to node ${found.nodeId}, not to ${expected.nodeId}. ` +
-        'Start it with its original id, or give this node its own directory.',
+        'Start it with its original id, or check --data.',
     )
   }
   // The configured founders do not matter to a node that joined later.
@@ -250,7 +254,7 @@ function assertExpected(path: string, found: DirectoryIdentity, expected: Expect
     throw new WrongDirectoryError(
       `${path} belongs to cluster "${found.clusterName}" of ${found.members.join(', ')}, ` +
         `not to "${expected.clusterName}" of ${sorted(expected.members).join(', ')}. ` +
-        'Start it with its original name and members, or give this node its own directory.',
+        'Start it with its original --cluster-name and --peers, or check --data.',
     )
   }
 }
@@ -273,6 +277,7 @@ function parseIdentity(value: unknown): DirectoryIdentity | undefined {
     joined: typeof joined === 'string' ? configurationCodec.decode(Buffer.from(joined, 'base64')) : undefined,
     ...(typeof value.joinedIndex === 'number' && { joinedIndex: value.joinedIndex }),
     alone: alone === true,
+    ...(value.restored === true && { restored: true }),
   })
 }
 

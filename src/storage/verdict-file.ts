@@ -14,9 +14,10 @@ const VERDICT_FILE = 'verdict'
  */
 export async function writeVerdict(
   disk: Disk,
-  { finding, leftBehind, retired }: OlderCopyError,
+  { displaced, finding, leftBehind, retired }: OlderCopyError,
 ): Promise<void> {
-  await disk.replaceFile(VERDICT_FILE, encodeChecked({ leftBehind, finding, ...(retired && { retired }) }))
+  const verdict = { leftBehind, finding, ...(retired && { retired }), ...(displaced && { displaced }) }
+  await disk.replaceFile(VERDICT_FILE, encodeChecked(verdict))
 }
 
 /** Clears the verdict. Rejects with DiskError or DiskFullError. */
@@ -39,5 +40,6 @@ export async function readVerdict(disk: Disk): Promise<OlderCopyError | undefine
   return new OlderCopyError(value.finding, {
     leftBehind: 'leftBehind' in value && value.leftBehind === true,
     retired: 'retired' in value && value.retired === true,
+    displaced: 'displaced' in value && value.displaced === true,
   })
 }

@@ -65,10 +65,11 @@ export class StreamTransport implements Transport {
   readonly #self: LocalIdentity
   readonly #dialers = new Map<NodeId, Dialer>()
   readonly #addresses: AddressBook
+  /** After a refusal in either direction, when the peer may get the next knock. */
+  readonly #knockAt = new Map<NodeId, number>()
   #peers: PeerStreams | undefined
   #snapshots: SnapshotStreams | undefined
-  #announceTimer: Timer | undefined
-  #knockTimer: Timer | undefined
+  #upkeepTimer: Timer | undefined
 
   constructor(options: TransportOptions) {
     this.#options = Object.freeze({ ...options })
@@ -134,11 +135,13 @@ export class StreamTransport implements Transport {
         // the wrong node.
         const needsOperator = refused && this.#addresses.next(id) === dialed && !this.#hasUnverifiedHint(id)
         this.#dialers.get(id)?.ended(stream, needsOperator)
+        // A knock would also end the backoff of a peer whose own stream was refused.
+        if (needsOperator || (refused && dialed === undefined))
+          this.#knockAt.set(id, clock.now() + this.#refusedBackoffMs)
       },
     })
     for (const id of peers.keys()) this.#connect(this.#peers, id)
-    this.#scheduleAnnounce()
-    this.#scheduleKnock()
+    this.#scheduleUpkeep()
   }
 
   setPeers(peers: ReadonlyMap<NodeId, string>): void {
@@ -243,8 +246,7 @@ export class StreamTransport implements Transport {
   }
 
   async close(finalRefusal?: Refusal): Promise<void> {
-    this.#announceTimer?.cancel()
-    this.#knockTimer?.cancel()
+    this.#upkeepTimer?.cancel()
     this.#snapshots?.close()
     this.#snapshots = undefined
     for (const dialer of this.#dialers.values()) dialer.close()
@@ -279,26 +281,27 @@ export class StreamTransport implements Transport {
     stream.fail({ code: status.UNAVAILABLE, details: `${this.#self.id} is starting or stopping` })
   }
 
-  #scheduleAnnounce(): void {
+  #scheduleUpkeep(): void {
     const { clock, electionMs } = this.#options
-    this.#announceTimer = clock.after(electionMs, () => {
-      this.#peers?.announce()
-      this.#scheduleAnnounce()
+    this.#upkeepTimer = clock.after(electionMs, () => {
+      this.#peers!.announce()
+      this.#knock(this.#peers!)
+      this.#scheduleUpkeep()
     })
   }
 
   /**
-   * Periodically knocks on peers that should have dialed this node but have not. A peer that was down when this node
-   * moved keeps dialing its old address. Also repeats a knock that failed to verify a hint.
+   * Knocks on peers that should have dialed this node but have not. One that was down when this node moved keeps
+   * dialing its old address, and one that has lost its disk may not know this node at all. Also repeats a knock that
+   * failed to verify a hint.
    */
-  #scheduleKnock(): void {
-    this.#knockTimer = this.#options.clock.after(this.#refusedBackoffMs, () => {
-      const peers = this.#peers!
-      for (const id of this.#addresses.latest.keys())
-        if (!shouldDial(this.#self.id, id) && (!peers.isOpen(id) || this.#hasUnverifiedHint(id)))
-          this.#dial(peers, id)
-      this.#scheduleKnock()
-    })
+  #knock(peers: PeerStreams): void {
+    const now = this.#options.clock.now()
+    for (const [id, at] of this.#knockAt) if (now >= at) this.#knockAt.delete(id)
+    for (const id of this.#addresses.latest.keys()) {
+      if (shouldDial(this.#self.id, id) || this.#knockAt.has(id)) continue
+      if (!peers.isOpen(id) || this.#hasUnverifiedHint(id)) this.#dial(peers, id)
+    }
   }
 
   get #refusedBackoffMs(): number {

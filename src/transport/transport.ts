@@ -20,7 +20,7 @@ export interface PeerIdentity {
 export interface Greeting
   extends
     Pick<Hello, 'starts' | 'inMajority' | 'isNew' | 'featureLevel' | 'holdsLevel'>,
-    Pick<Hello, 'diskBytes' | 'memoryBytes' | 'indexBytes'>,
+    Pick<Hello, 'diskBytes' | 'memoryBytes' | 'indexBytes' | 'restored'>,
     Pick<Hello, 'joined' | 'recordedAt' | 'leaderPriority' | 'members' | 'lineage' | 'admittedAt'> {
   /** Its advertised peer address. Default: the one in the other node's settings. */
   readonly peerAddress?: string
@@ -33,8 +33,7 @@ export interface Peer extends PeerIdentity, Greeting {
 }
 
 /** A node of another cluster. */
-export interface ForeignNode {
-  readonly id: NodeId
+export interface ForeignNode extends Pick<PeerIdentity, 'id' | 'clientAddress'> {
   /** The same as this node's if only their lineages differ. */
   readonly clusterId: Uint8Array
   /** True if it knows a leader and is connected to a majority. */

@@ -207,7 +207,7 @@ export function transportConformance(
     it('refuses another cluster', async () => {
       const [at1, at2] = await refusals({}, { clusterId: Buffer.from('another') })
       const words =
-        /: n1 belongs to cluster 7468652d7361, n2 belongs to cluster 616e6f746865: start both with the same cluster name/
+        /: n1 belongs to cluster 7468652d7361, n2 belongs to cluster 616e6f746865: .* --join .* start both with the same cluster name/
       assert.match(at1, words)
       assert.match(at2, words)
     })

@@ -3,8 +3,9 @@ import { describe, it } from 'node:test'
 import { BalsaClient } from '../../src/index.ts'
 import { inspectIdentity } from '../../src/storage/identity.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { startLiveNode } from '../support/live-cluster.ts'
+import { peersOf, startMember } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { until } from '../support/until.ts'
 import { hasRecording, RECORDED_RELEASES, unpackDirectory } from './recording.ts'
 
 function unpacked(release: string, name: string): string {
@@ -21,15 +22,16 @@ for (const release of RECORDED_RELEASES.filter((each) => hasRecording(each, 'joi
       assert.equal(typeof joinedIndex, 'number')
     })
 
-    it('keeps its keys and members', async () => {
-      const settings = { clusterName: 'grown', minFreeBytes: '0' }
-      await using founder = await startLiveNode({ ...settings, data: unpacked(release, 'founder') })
+    it('continues with both nodes, at new addresses', async () => {
+      const cluster = { clusterName: 'grown', peers: await peersOf(2) }
+      await using founder = await startMember({ ...cluster, id: 'n1', dir: unpacked(release, 'founder') })
+      await using joined = await startMember(
+        { ...cluster, id: 'n2', dir: unpacked(release, 'joined') },
+        { joinAs: 'learner' },
+      )
       await using client = new BalsaClient({ endpoints: [founder.clientAddress] })
       assert.equal((await client.get('greeting'))?.text(), 'hello')
-      assert.deepEqual(
-        (await client.members()).map(({ id }) => id),
-        ['n1', 'n2'],
-      )
+      await until('n2 to be ready', async () => (await fetch(`http://${joined.clientAddress}/readyz`)).ok)
     })
   })
 }

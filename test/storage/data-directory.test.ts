@@ -206,7 +206,6 @@ describe('data directory', () => {
       })
     await refused({ nodeId: 'n2' }, /belongs to node n1, not to n2/)
     await refused({ clusterName: 'other' }, /cluster "balsa" of n1, n2, n3, not to "other" of n1, n2, n3/)
-    await refused({ members: ['n1', 'n2'] }, /of n1, n2, n3, not to "balsa" of n1, n2\./)
     await opened(disk, async () => {}, { members: ['n2', 'n3', 'n1'] })
     await disk.replaceFile('identity', encodeChecked({ formatVersion: 4, somethingNew: true }))
     await refused(

@@ -405,16 +405,12 @@ export class MemberChanges {
   }
 
   #notReconnected(id: NodeId): string {
-    const { members, peers } = this.#deps
+    const { clientAddressOf, members } = this.#deps
     const problem = `${id} has not reconnected with a new data directory`
     // After a mistyped id, the usual advice would cost the cluster a second member.
     if (this.#progressOf(id).connected)
       return `${problem}, and is still connected with its old one: check in \`balsa status\` which node to replace`
-    const message = `${problem}: start it with an empty one`
-    // An empty node knows only its --peers, so it refuses a leader that joined later, and never shows it the directory.
-    if (!peers.view().find((peer) => peer.id === id)?.refusal) return message
-    const remedy = 'run `balsa transfer-leader` with a member that it lists, and try again'
-    return `${message}. If you have, and its --peers lacks the leader ${members.self}, ${remedy}`
+    return `${problem}: start it with an empty one and --join ${clientAddressOf(members.self)}, then try again`
   }
 }
 

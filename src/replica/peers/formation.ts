@@ -10,6 +10,9 @@ import type { Peer } from '../../transport/transport.ts'
  * The second way exists for `balsa members replace`. A founder with `--join` does without it, since it can join a
  * running cluster instead, and waits until every other founder has accepted its disk. Each founder that has ever
  * participated then knows the disks of all the others, and refuses one that was wiped.
+ *
+ * A restored node refuses empty founders until it has taken part in an election. That needs a majority with the
+ * restored data, so the empty ones are a minority by then, and cannot lead before they have caught up.
  */
 export class ClusterFormation {
   /** Nodes that have not responded yet. Empty once the cluster has formed. */
@@ -38,4 +41,12 @@ export class ClusterFormation {
   markFormed(): void {
     if (!this.#needsAll) this.pendingFounders.clear()
   }
+}
+
+/** The reason why a restored node refuses an empty founder. */
+export function lacksRestoredData(id: NodeId): string {
+  return (
+    `${id} lacks the restored data, which a majority of the nodes must have: ` +
+    `stop ${id}, empty its data directory, and run the same \`balsa restore\` there with --node ${id}`
+  )
 }

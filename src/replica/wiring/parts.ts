@@ -23,6 +23,7 @@ import { type LifecycleDeps, Readiness } from '../lifecycle/readiness.ts'
 import { Staleness } from '../lifecycle/staleness.ts'
 import { Store } from '../store.ts'
 import { PeerAddresses } from '../peers/addresses.ts'
+import { warnOnceGrown } from '../peers/displacement.ts'
 import { warnIfLevelPassed } from '../peers/feature-levels.ts'
 import { Peers } from '../peers/peers.ts'
 import { ServingGuard } from '../peers/serving-guard.ts'
@@ -195,6 +196,7 @@ function guardParts(
     initial,
   })
   if (config.maxFeatureLevel > 0) warnIfLevelPassed(config.maxFeatureLevel, { events, logger, state })
+  warnOnceGrown(config, members, logger)
   const peers: Peers = new Peers(members, config.electionMs, {
     clock,
     directory,
@@ -209,6 +211,8 @@ function guardParts(
     heldLevel: config.maxFeatureLevel || undefined,
     leaderPriority: config.leaderPriority === 1 ? undefined : config.leaderPriority,
     hasNoEntries: () => raft.view().lastIndex === 0,
+    // A log is created with its first batch, and only a restore creates one that starts after an entry.
+    isJustRestored: () => directory.logStore.batchNumber === 1 && raft.view().lastIndex > 0,
     founders: config.peers,
     canJoin: config.join !== undefined,
   })

@@ -71,6 +71,8 @@ export interface Hello {
   readonly admittedAt?: number | undefined
   /** True if `featureLevel` is limited by `--max-feature-level`, and not by its release. */
   readonly holdsLevel?: boolean | undefined
+  /** True if a restore created its data directory. */
+  readonly restored?: boolean | undefined
 }
 
 /** The members with their peer addresses, where recorded. */
@@ -130,6 +132,7 @@ export const hello: MessageType<Hello> = message<Hello>({
   admittedAt: [23, unlessZero(uint)],
   indexBytes: [24, unlessZero(uint)],
   holdsLevel: [25, unlessZero(bool)],
+  restored: [26, unlessZero(bool)],
 })
 
 const firstFrame = message<{ readonly hello: Hello | undefined }>({ hello: [1, optional(hello)] })

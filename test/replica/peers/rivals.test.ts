@@ -10,7 +10,7 @@ import { Fixture, n2 } from '../support/peers-of-n1.ts'
 const [OLD, UNRELATED] = [Buffer.alloc(16, 1), Buffer.alloc(16, 2)]
 
 function foreign(id: string, facts: Partial<ForeignNode> = {}): ForeignNode {
-  return { id, clusterId: OLD, inMajority: false, claimsId: false, ...facts }
+  return { id, clientAddress: `${id}:2`, clusterId: OLD, inMajority: false, claimsId: false, ...facts }
 }
 
 /** n1 in a cluster that succeeds OLD. Its settings still name the founders n1, n2 and n3. */

@@ -65,6 +65,7 @@ export class Fixture {
       logger: { error: this.#log, info: this.#log },
       isEmpty: () => this.isNew,
       hasNoEntries: () => this.isNew,
+      isJustRestored: () => false,
       founders: new Map(['n1', 'n2', 'n3'].map((id) => [id, `${id}:1`])),
       canJoin: this.canJoin,
       diskBytes: () => 0,

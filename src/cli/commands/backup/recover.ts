@@ -171,6 +171,22 @@ function reportIntact(directory: string, { identity, log, leftBehind }: Examinat
   }
 }
 
+const LOST_PROMISES =
+  'The node may have forgotten a vote that it cast or an entry that it acknowledged. If it rejoined ' +
+  'as it is, the cluster could elect two leaders in one term or lose an acknowledged write, so ' +
+  'this cannot be repaired from the other nodes. ' +
+  'Any other nodes have all acknowledged writes, and keep serving as long as a majority is ' +
+  'running. If there are no other nodes, the data exists only in backups.'
+
+function explainDisplacement(directory: string): string {
+  return (
+    'The directory is intact. Any writes that this node accepted on its own exist only here: to look at them, run ' +
+    `\`balsa backup FILE --data ${quote(directory)}\`, and restore the file as a separate cluster. ` +
+    'If the node is meant to be a cluster of its own, give it another peer address or remove it from the other ' +
+    'cluster, delete the `verdict` file in this directory, and start it.'
+  )
+}
+
 /** Reports a directory whose node may have forgotten a vote or an acknowledged entry, or sets it aside. */
 async function handleLostPromises(
   directory: string,
@@ -178,20 +194,17 @@ async function handleLostPromises(
   flags: RecoverFlags,
 ): Promise<Report> {
   const { identity, damage, verdict } = found
+  const isDisplaced = damage === undefined && verdict!.displaced
   const report = {
     ...identityFields(directory, identity),
     damaged: damage === undefined ? ('copy' as const) : ('promises' as const),
     found: damage?.error.message ?? verdict!.finding,
-    meaning:
-      'The node may have forgotten a vote that it cast or an entry that it acknowledged. If it rejoined ' +
-      'as it is, the cluster could elect two leaders in one term or lose an acknowledged write, so ' +
-      'this cannot be repaired from the other nodes. ' +
-      'Any other nodes have all acknowledged writes, and keep serving as long as a majority is ' +
-      'running. If there are no other nodes, the data exists only in backups.',
+    meaning: isDisplaced ? explainDisplacement(directory) : LOST_PROMISES,
   }
   const nextStep =
-    'Then start the node with the empty directory and replace the old member: balsa members replace ' +
-    `${identity?.nodeId ?? 'ID'}. If it was the only node in its cluster, restore a backup (\`balsa restore FILE\`).`
+    'Then start the node with the empty directory and --join with the client address of another member, ' +
+    `and replace the old member: balsa members replace ${identity?.nodeId ?? 'ID'}.` +
+    (isDisplaced ? '' : ' If it was the only node in its cluster, restore a backup (`balsa restore FILE`).')
   if (flags.setAside !== true) {
     const remedy = `\`balsa recover --data ${quote(directory)} --set-aside\` moves the data aside and deletes nothing. ${nextStep}`
     return { ...report, remedy, done: false }

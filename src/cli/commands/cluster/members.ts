@@ -99,7 +99,7 @@ export function addMembers(program: Command, invocation: Invocation): void {
     )
   addChangeCommand(
     'replace',
-    'replace a node that has lost its disk; start it with an empty data directory first',
+    'replace a node that has lost its disk; first start it with an empty data directory and --join',
     (id) => ({ action: 'replace', id }),
   )
     .option('--learner', 'keep it as a learner instead of waiting to promote it')

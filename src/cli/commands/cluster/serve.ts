@@ -33,7 +33,7 @@ const STOP_GRACE_MS = 10_000
 const EXIT_CODES_HELP = `
 Exit codes: 0 stopped by a signal, 2 invalid settings, 3 address or cluster unavailable, 4 damaged
 data, 5 disk failure, 6 disk full, 7 data from another node, cluster or format, 8 outdated copy of
-the data, 70 internal error. The last line of the log explains what to do.`
+the data or a second cluster, 70 internal error. The last line of the log explains what to do.`
 
 /** The headings of the help, each with the settings under it. A setting belongs to the first that matches. */
 const HELP_GROUPS: readonly (readonly [heading: string, keys: RegExp])[] = [
