@@ -3,6 +3,7 @@ import { COUNTERS } from './table/counters.ts'
 import { DURABILITY } from './table/durability.ts'
 import { ELECTIONS } from './table/elections.ts'
 import { FAST_WRITES } from './table/fast-writes.ts'
+import { FOUNDERS } from './table/founders.ts'
 import { GUARDS } from './table/guards.ts'
 import { COMPACTION } from './table/history.ts'
 import { IMPAIRMENTS } from './table/impairments.ts'
@@ -34,6 +35,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRANSFERS,
   ...REPLICATION,
   ...MEMBERS,
+  ...FOUNDERS,
   ...SELF_REPAIR,
   ...READS,
   ...READING,

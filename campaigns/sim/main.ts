@@ -63,6 +63,10 @@
 // lagging-successor` aims at one rare case: a member that caught up by snapshot takes over while the target is
 // unreachable.
 //
+// Clusters are founded with all their nodes, grown from one, or regrown after a recovery, and a restore may miss some
+// nodes (recovery/machines.ts). Members lose their disks and are replaced. A sole founder that starts empty must stop,
+// no client may see a restored cluster without its data, and every machine must end up as a voter.
+//
 // A model records every state that each cluster had, and recovery/checks compares with it:
 // - An archive rebuilds to a state that its cluster had, with users and leases. It has no gap unless something was
 //   dropped before it was archived, and it reaches the present once the faults end. A restored cluster starts with that
@@ -77,7 +81,7 @@
 // - Within a lineage, revisions never go back, lease and session ids never repeat, and a client never writes to a
 //   cluster that does not continue its previous one.
 //
-// This mode does not simulate S3, compression, age, etcd's protocol, membership changes, restores by time or differing
+// This mode does not simulate S3, compression, age, etcd's protocol, restores by time or differing
 // wall clocks.
 import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'

@@ -119,7 +119,11 @@ export interface RemovedDisk {
   readonly isDamaged: boolean
 }
 
-const EMPTY_IMAGE: DiskImage = Object.freeze({ databases: new Map(), files: new Map(), slotFiles: new Map() })
+export const EMPTY_IMAGE: DiskImage = Object.freeze({
+  databases: new Map(),
+  files: new Map(),
+  slotFiles: new Map(),
+})
 
 /** One machine in the cluster: its disk and the process running on it. */
 export class SimulatedNode {
@@ -158,6 +162,7 @@ export class SimulatedNode {
   /** True while it runs the newest release, but with --max-feature-level at the level of its old one. */
   #isHeld = false
   #wasRolledBack = false
+  #isOff = false
 
   constructor(
     world: NodeHost,
@@ -216,12 +221,32 @@ export class SimulatedNode {
   }
 
   set memoryBytes(memory: number) {
-    this.#config = Object.freeze({ ...this.#config, memory })
+    this.configure({ memory })
+  }
+
+  get settings(): NodeConfig {
+    return this.#config
+  }
+
+  /** Changes its settings, from the next start on. */
+  configure(changes: Partial<NodeConfig>): void {
+    this.#config = Object.freeze({ ...this.#config, ...changes })
+  }
+
+  /** Cuts its power. Neither its supervisor nor the end of a fault starts it until `switchOn`. */
+  switchOff(): void {
+    this.#isOff = true
+    this.crash(true)
+  }
+
+  switchOn(): void {
+    this.#isOff = false
+    this.start()
   }
 
   /** Starts the node unless it is already running. */
   start(): void {
-    if (this.#process?.alive) return
+    if (this.#process?.alive || this.#isOff) return
     const process = new Process(this.id, this.#world.events)
     this.#process = process
     process.clock.setRate(this.#clockRate)
@@ -275,7 +300,7 @@ export class SimulatedNode {
 
   #restart(isHeld: boolean): void {
     this.#isHeld = isHeld
-    this.#config = Object.freeze({ ...this.#config, maxFeatureLevel: isHeld ? this.#supportedLevel : 0 })
+    this.configure({ maxFeatureLevel: isHeld ? this.#supportedLevel : 0 })
     if (this.crash(false)) this.start()
   }
 

@@ -11,7 +11,7 @@ import type { NodeId } from '../../../src/raft/types.ts'
 import type { Replica } from '../../../src/replica/replica.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Process } from '../engine/process.ts'
-import { SimulatedNode, type NodeHost, type NodeSetup, type RemovedDisk } from '../node.ts'
+import { EMPTY_IMAGE, SimulatedNode, type NodeHost, type NodeSetup, type RemovedDisk } from '../node.ts'
 import { SIMULATED_CIPHER } from './cipher.ts'
 import { openSource } from './source.ts'
 import { NO_COMPRESSION, type Target } from './target.ts'
@@ -72,6 +72,13 @@ export class RecoveryNode extends SimulatedNode {
   override swapDisk(next?: RemovedDisk): RemovedDisk {
     this.#pages.length = 0
     return super.swapDisk(next)
+  }
+
+  /** Gives the stopped node an empty disk. Unlike `swapDisk`, this needs no checker of Raft's invariants. */
+  wipe(): this {
+    this.#pages.length = 0
+    this.disk.restore(EMPTY_IMAGE)
+    return this
   }
 
   protected override storesOf(process: Process): Pick<Environment, 'archiveIo' | 'openSource'> {

@@ -14,7 +14,8 @@ import type { KeyChange } from './checks/encryption.ts'
 import { isStopped } from './checks/standbys.ts'
 import { Cluster } from './cluster.ts'
 import { pastStateOf, stateOf } from './history.ts'
-import type { Services } from './node.ts'
+import { Machines } from './machines.ts'
+import type { RecoveryNode, Services } from './node.ts'
 import { SITES } from './settings.ts'
 import { LOCATION, NO_COMPRESSION } from './target.ts'
 import type { Step, ClusterView } from './views.ts'
@@ -48,6 +49,7 @@ export class Operator {
   readonly #rng: Rng
   readonly #keyRng: Rng
   readonly #passwordRng: Rng
+  readonly #machines: Machines
   #standby: Cluster | undefined
   /** The site of the primary before the last promotion. */
   #failedOverFrom: string | undefined
@@ -61,12 +63,13 @@ export class Operator {
     this.#rng = Rng.of(world.plan.seed, 'operator')
     this.#keyRng = Rng.of(world.plan.seed, 'keys')
     this.#passwordRng = Rng.of(world.plan.seed, 'passwords')
+    this.#machines = new Machines(world, this.process)
   }
 
   /** Resolves once the faults have ended and the last action is complete. */
   async work(): Promise<void> {
     const rng = this.#rng
-    this.#switchTo(this.#start(new Cluster(this.#world, { site: SITES[0]!, mayBeOld: true })))
+    this.#switchTo(this.#found(SITES[0]!))
     if (this.#world.plan.encrypts) this.#manageKeys().catch((error) => this.#world.threw(error))
     const pauseMs = rng.pick([2000, 4000, 8000])
     for (;;) {
@@ -101,6 +104,7 @@ export class Operator {
         hasData && isEtcd && 5,
         () => (this.#images?.cluster === primary ? this.#rewind() : this.#takeImages()),
       ],
+      [!isEtcd && this.#machines.isComplete(primary) && 5, () => this.#machines.replace(primary)],
       [2, () => {}],
     ]
   }
@@ -141,7 +145,7 @@ export class Operator {
     const failback = this.#freeSites().find((site) => site === this.#failedOverFrom && this.#rng.chance(0.7))
     const site = failback ?? this.#freeSites()[0]
     if (site === undefined) return
-    const standby = (this.#standby = this.#start(new Cluster(world, { site, mayBeOld: true })))
+    const standby = (this.#standby = this.#found(site))
     const prefix = Buffer.from(this.#rng.chance(0.4) ? PREFIX : '')
     this.#record(`follow ${prefix.length > 0 ? 'a prefix' : 'everything'}`, standby)
     if (failback !== undefined) this.#record('fail back under the old name', standby)
@@ -246,8 +250,8 @@ export class Operator {
     const hasRoot = origin.cluster.history.at(revision).every(({ rights }) => rights.includes(`${ROOT}(`))
     const rootPassword = hasRoot && cluster.ids.length === 1 ? this.#pickPassword(cluster) : undefined
     this.#inherit(cluster, origin.cluster, revision, origin.reached)
-    for (const { id, disk } of cluster.nodes) {
-      await restoreBackup({
+    const restore = ({ id, disk }: RecoveryNode): Promise<unknown> =>
+      restoreBackup({
         ...origin.read(),
         clock: this.process.clock,
         nameOf: () => name,
@@ -257,9 +261,10 @@ export class Operator {
         openDisk: async () => disk.mount(this.process),
         ...this.#randomness,
       })
-    }
+    const missed = await this.#machines.restore(cluster, restore)
     this.#restored = { origin, site }
     this.#switchTo(this.#start(cluster))
+    await this.#machines.finishRestore(cluster, missed, restore)
   }
 
   async #forceNewCluster(): Promise<void> {
@@ -290,7 +295,7 @@ export class Operator {
     const cluster: Cluster = new Cluster(this.#world, {
       site: old.site,
       name: old.name,
-      ids: [survivor.id],
+      ids: this.#machines.recoveredIds(old, survivor.id),
       onLoad,
     })
     this.#record('force a new cluster', cluster)
@@ -308,6 +313,7 @@ export class Operator {
       this.#randomness,
     )
     await found.close()
+    this.#machines.regrow(cluster, old, survivor.id)
     this.#switchTo(this.#start(cluster))
   }
 
@@ -385,6 +391,10 @@ export class Operator {
   #freeSites(): string[] {
     const taken = [this.#world.primary.site, this.#standby?.site]
     return this.#rng.shuffled(SITES).filter((site) => !taken.includes(site) && !this.#world.isEtcd(site))
+  }
+
+  #found(site: string): Cluster {
+    return this.#start(this.#machines.mayGrow(new Cluster(this.#world, { site, mayBeOld: true })))
   }
 
   #start(cluster: Cluster): Cluster {

@@ -2,6 +2,7 @@ import { outsidePromises, runMicrotasks } from '../engine/microtasks.ts'
 import type { RunResult } from '../run.ts'
 import type { TraceLine } from '../trace.ts'
 import type { Cluster } from './cluster.ts'
+import { isVoter } from './machines.ts'
 import { Operator } from './operator.ts'
 import type { RecoveryPlan } from './plan.ts'
 import { RecoveryWorld } from './world.ts'
@@ -63,13 +64,15 @@ export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => voi
   })
 }
 
-/** Once writes stop, every archive and standby must catch up. */
+/** Once writes stop, every node, archive and standby must catch up. */
 async function expectCatchUp(world: RecoveryWorld, { process }: Operator): Promise<void> {
   const { archives, events, standbys } = world
   const lagOf = async (cluster: Cluster): Promise<string | undefined> => {
     const { leader, step } = cluster
     if (leader?.replica?.machine.applied.term !== (leader?.replica?.status.term ?? -1))
       return 'it has no leader'
+    const outside = cluster.nodes.find((node) => !isVoter(node))
+    if (outside !== undefined) return `${outside.id} does not serve as a voter`
     return step!.isIdentified ? (standbys.lag(cluster) ?? archives.lag(cluster)) : 'it has no identity'
   }
   for (const application of [...world.applications]) application.kill()
