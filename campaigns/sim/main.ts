@@ -63,8 +63,8 @@
 // lagging-successor` aims at one rare case: a member that caught up by snapshot takes over while the target is
 // unreachable.
 //
-// Clusters are founded with all their nodes, grown from one, or regrown after a recovery, and a restore may miss some
-// nodes (recovery/machines.ts). Members lose their disks and are replaced. A sole founder that starts empty must stop,
+// In a third of the seeds, clusters also grow from one node or after a recovery, and a restore may miss some nodes
+// (recovery/machines.ts). Members lose their disks and are replaced. A sole founder that starts empty must stop,
 // no client may see a restored cluster without its data, and every machine must end up as a voter.
 //
 // A model records every state that each cluster had, and recovery/checks compares with it:

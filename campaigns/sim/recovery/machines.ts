@@ -38,7 +38,7 @@ export class Machines {
   /** Sometimes lets one node found a cluster that has not started yet, and the others join it. */
   mayGrow(cluster: Cluster): Cluster {
     const isPossible = cluster.ids.length > 1 && cluster.plan.upgrades.size === 0
-    if (!isPossible || this.#world.isEtcd(cluster.site) || !this.#rng.chance(0.4)) return cluster
+    if (!isPossible || this.#world.isEtcd(cluster.site) || !this.#chance(0.6)) return cluster
     this.#record('grow from one node', cluster)
     for (const node of cluster.nodes) node.configure({ peers: new Map([[node.id, peerAddress(node.id)]]) })
     this.#addOthers(cluster, this.#rng.pick(cluster.ids))
@@ -47,7 +47,7 @@ export class Machines {
 
   /** The machines of a cluster that is recovered from `survivor`. */
   recoveredIds({ ids }: Cluster, survivor: NodeId): readonly NodeId[] {
-    return this.#rng.chance(0.6) ? ids : [survivor]
+    return this.#chance(0.8) ? ids : [survivor]
   }
 
   /** Gives the machines of a recovered cluster their old settings, and adds the empty ones once it has started. */
@@ -66,7 +66,7 @@ export class Machines {
     cluster: Cluster,
     restore: (node: RecoveryNode) => Promise<unknown>,
   ): Promise<RecoveryNode[]> {
-    const count = this.#rng.chance(0.5) ? 0 : Math.min(cluster.ids.length - 1, this.#rng.pick([1, 2, 2]))
+    const count = this.#chance(0.7) ? Math.min(cluster.ids.length - 1, this.#rng.pick([1, 2, 2])) : 0
     const missed = this.#rng.shuffled(cluster.nodes).slice(0, count)
     for (const node of cluster.nodes) {
       if (missed.includes(node)) node.switchOff()
@@ -98,12 +98,17 @@ export class Machines {
     for (const node of missed) node.switchOn()
   }
 
-  /** True if the cluster can lose a disk. */
+  /** True if the cluster may lose a disk. */
   isComplete(cluster: Cluster): boolean {
     const { ids, nodes } = cluster
     const isInPlace = (node: RecoveryNode): boolean =>
       !node.isOld && isVoter(node) && this.#memberOf(cluster, node.id)?.voter === true
-    return ids.length >= 3 && this.#isSettled(cluster) && nodes.every(isInPlace)
+    return (
+      this.#world.plan.changesMachines &&
+      ids.length >= 3 &&
+      this.#isSettled(cluster) &&
+      nodes.every(isInPlace)
+    )
   }
 
   /** A machine loses its disk, and returns to the cluster. */
@@ -208,6 +213,10 @@ export class Machines {
 
   async #until(cluster: Cluster, isDone: () => boolean): Promise<void> {
     while (cluster.isRunning && !isDone()) await this.#process.sleep(POLL_MS)
+  }
+
+  #chance(probability: number): boolean {
+    return this.#world.plan.changesMachines && this.#rng.chance(probability)
   }
 
   #record(action: string, { label }: Cluster): void {

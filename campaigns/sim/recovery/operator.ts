@@ -104,7 +104,7 @@ export class Operator {
         hasData && isEtcd && 5,
         () => (this.#images?.cluster === primary ? this.#rewind() : this.#takeImages()),
       ],
-      [!isEtcd && this.#machines.isComplete(primary) && 5, () => this.#machines.replace(primary)],
+      [!isEtcd && this.#machines.isComplete(primary) && 20, () => this.#machines.replace(primary)],
       [2, () => {}],
     ]
   }

@@ -26,7 +26,9 @@ export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan
   const rng = Rng.of(seed, 'recovery')
   const { troubleMs = 14_000, only } = options
   const base = planOf(seed, { ...options, faults: [], troubleMs })
-  const sizes = new Map(SITES.map((site) => [site, rng.pick(options.nodes)]))
+  const changesMachines = seed % 3 === 0
+  const sizeOf = (): number => (changesMachines ? Math.max(...options.nodes) : rng.pick(options.nodes))
+  const sizes = new Map(SITES.map((site) => [site, sizeOf()]))
   const nodes = Math.max(...sizes.values())
   const faults = faultsOf([...FAULTS, LAGGING_SUCCESSOR], seed, nodes, troubleMs, options)
   return {
@@ -54,5 +56,6 @@ export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan
     isEtcd: rng.chance(0.15),
     oldUntilMs: rng.chance(0.15) ? rng.between(3000, troubleMs) : 0,
     encrypts: seed % 5 >= 3,
+    changesMachines,
   }
 }

@@ -21,4 +21,6 @@ export interface RecoverySettings extends Settings {
   readonly oldUntilMs: number
   /** If true, the operator turns encryption on and off and rotates keys, and the target damages some objects. */
   readonly encrypts: boolean
+  /** If true, clusters also grow, lose disks and are partly restored. */
+  readonly changesMachines: boolean
 }

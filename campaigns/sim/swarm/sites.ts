@@ -59,6 +59,7 @@ export class SwarmSites {
       isEtcd: false,
       oldUntilMs: plan.upgrades.size > 0 ? rng.between(0, plan.troubleMs) : 0,
       encrypts: false,
+      changesMachines: false,
     })
     this.primary = this.recovery.primary = new Cluster(this.recovery, { site: SITE, host: world, setup })
     this.primary.isRunning = true
