@@ -239,7 +239,9 @@ function joiningSettings({ ids }: Cluster, { id, settings }: RecoveryNode): Part
 /** A sole founder on an empty disk. Applications cannot reach it, so that the checks of the first cluster still hold. */
 class SecondCluster extends SimulatedNode {
   constructor(first: Cluster, id: NodeId) {
-    const { events, name, network, plan, trace } = first
+    const { events, name, network, trace } = first
+    // With the same seed, it would draw the identity of the first cluster.
+    const plan = { ...first.plan, seed: first.plan.seed + 1 }
     const broken = (rule: string, what: string): void => {
       if (!(this.stopReason instanceof OlderCopyError)) first.broken(rule, what)
     }
