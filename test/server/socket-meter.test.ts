@@ -53,6 +53,21 @@ describe('SocketMeter', () => {
       (port) => buffer(tls.connect({ ca, host, socket: connect(port, host) }).end(REQUEST)),
     ))
 
+  it('adds one listener to a socket, however many nodes share the process', async (t) => {
+    const server = createServer((socket) => socket.destroy())
+    await once(server.listen(0, host), 'listening')
+    t.after(() => server.close())
+    const listenersWith = (count: number): number => {
+      const meters = Array.from({ length: count }, () => new SocketMeter())
+      const socket = connect((server.address() as AddressInfo).port, host)
+      const listeners = socket.listenerCount('close')
+      socket.destroy()
+      for (const meter of meters) meter.close()
+      return listeners
+    }
+    assert.equal(listenersWith(12), listenersWith(1))
+  })
+
   for (const [name, protocol] of Object.entries({ http, https })) {
     it(`counts an upload over ${name} once`, (t) => {
       const respond: http.RequestListener = (request, response) =>
