@@ -1,0 +1,4 @@
+import { grown } from './histories.ts'
+import { describeProcedures } from './table.ts'
+
+describeProcedures('that grew from one node', grown)
