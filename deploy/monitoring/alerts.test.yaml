@@ -280,6 +280,21 @@ tests:
               summary: n1 cannot get the keys of a token issuer
               description: Logins may fail, and withdrawn keys stay trusted. Run `balsa status` for the cause.
 
+  - name: a self-repairing node has no valid login
+    interval: 1m
+    input_series:
+      - series: balsa_condition{job="balsa",instance="n1",kind="self-repair"}
+        values: 0 1x20
+    alert_rule_test:
+      - { alertname: BalsaSelfRepairBlocked, eval_time: 14m, exp_alerts: [] }
+      - alertname: BalsaSelfRepairBlocked
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1, kind: self-repair }
+            exp_annotations:
+              summary: n1 has no login that allows self-repair
+              description: It cannot rejoin if it loses its data. Run `balsa status` for the cause.
+
   - name: a certificate is about to expire
     interval: 1m
     input_series:

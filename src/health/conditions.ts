@@ -42,6 +42,13 @@ interface Row<Kind extends FindingKind> extends Rule {
 
 type Table = { readonly [Kind in FindingKind]: Row<Kind> }
 
+/** A status needs no login, so these name no user. */
+const LOGIN_PROBLEMS = Object.freeze({
+  missing: 'the node has no login',
+  invalid: "the node's password or token is not valid",
+  notRoot: "the node's user lacks the root role",
+})
+
 const ROWS = {
   'no leader': {
     shownIn: 'health',
@@ -152,6 +159,12 @@ const ROWS = {
         : `has no keys for the issuer ${issuer}, and refuses its tokens: ${problem}`,
     effect: "The node may refuse the issuer's tokens, or accept a withdrawn key.",
     remedy: "Check the issuer, the node's connection to it, and its settings in `balsa issuer ls`.",
+  },
+  'self-repair': {
+    shownIn: 'conditions',
+    text: ({ login }) => `self-repair cannot work: access control is on, and ${LOGIN_PROBLEMS[login]}`,
+    effect: 'The node cannot rejoin by itself if it loses its data or is removed.',
+    remedy: 'Restart each affected node with `BALSA_USER` or `BALSA_TOKEN` for a user with the `root` role.',
   },
   alarm: {
     shownIn: 'health',

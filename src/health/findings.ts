@@ -40,6 +40,7 @@ interface Facts {
   standby: { follow: FollowProgress }
   certificate: { warning: string }
   issuer: { issuer: string; problem: string; hasKeys: boolean }
+  'self-repair': { login: 'missing' | 'invalid' | 'notRoot' }
   alarm:
     | { cause: 'olderCopy'; leftBehind: readonly string[] }
     | { cause: 'diverged'; index: number; others: readonly string[]; wrong: 'own' | 'others' | undefined }

@@ -94,6 +94,7 @@ interface ApiDeps extends Pick<FeatureDeps, 'author' | 'channels' | 'config' | '
   readonly archive: MemoryHolders['archive']
   readonly status: () => FeatureStatus
   readonly conditions: () => readonly NodeCondition[]
+  readonly refreshConditions?: NodeDescription['refreshConditions']
 }
 
 export interface Apis {
@@ -311,7 +312,7 @@ function etcdApi(
 
 function descriptionOf(
   env: ApiEnvironment,
-  { author, conditions, config, loaded, status }: ApiDeps,
+  { author, conditions, config, loaded, refreshConditions, status }: ApiDeps,
   holders: MemoryHolders,
 ): NodeDescription {
   return {
@@ -325,6 +326,7 @@ function descriptionOf(
     archive: () => status().archive,
     follow: () => status().follow,
     conditions,
+    refreshConditions,
     memoryUse: () => memoryLedgerOf(holders),
     certificates: () => env.certificates?.status ?? [],
   }

@@ -18,6 +18,7 @@ import { StreamTransport } from '../transport/stream-transport.ts'
 import type { Transport } from '../transport/transport.ts'
 import { type ApiEnvironment, type Apis, wireApis } from './apis.ts'
 import { type Feature, type FeatureDeps, type Features, featuresOf, type FeatureStatus } from './features.ts'
+import { type JoinCaller, RepairLogin } from './repair-login.ts'
 import { NodeHealth } from './health.ts'
 import { conditionsOf, type NodeCondition } from '../replica/health/conditions.ts'
 import { ExternalTokens, type ExternalTokensDeps } from '../requests/issuers/external-tokens.ts'
@@ -26,6 +27,9 @@ import { fetchKeySet } from '../config/issuer-key-source.ts'
 import { issuerKeysOfPeers } from '../api/balsa/issuer-methods.ts'
 import { TokenSigner } from '../requests/tokens/signer.ts'
 import { bufferBytes } from '../config/memory-buffers.ts'
+
+/** A node's settings, with the login that `balsa serve` takes from its environment. */
+export type NodeSettings = NodeConfig & { readonly joinCaller?: JoinCaller | undefined }
 
 /** Everything that a node takes from its machine, besides its disk. A simulation provides its own. */
 export interface Environment
@@ -95,7 +99,7 @@ export interface AssembledNode extends Apis, ConnectedReplica, RequestPath {
 }
 
 /** Builds a node from its loaded disk, a clock and a network. Servers, simulations and the call counter all use this. */
-export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Environment): AssembledNode {
+export function assembleNode(config: NodeSettings, loaded: LoadedReplica, env: Environment): AssembledNode {
   const { clusterId, clusterName } = loaded.directory.identity
   const core = wireReplica(config, loaded, env)
   const requests = wireRequests(config, core, wireExternalTokens(loaded, core, env), env)
@@ -118,6 +122,8 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
   const all: readonly Feature[] = Object.values(features)
   const status = (): FeatureStatus =>
     Object.assign({}, ...all.map((each) => each.status?.())) as FeatureStatus
+  const caller = config.selfRepair ? config.joinCaller : undefined
+  const repairLogin = caller && new RepairLogin({ caller, callers, replica })
   const conditions = (): NodeCondition[] => {
     const [view, { alarm, archive, follow, quotas }] = [replica.view(), status()]
     return conditionsOf({
@@ -128,6 +134,7 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
       rateLimited: requests.admission.limiter.recentlyRefused,
       certificates: env.certificates?.status,
       issuers: requests.externalTokens.keyRing.findings,
+      selfRepair: repairLogin?.finding,
     })
   }
   const apis = wireApis(env, {
@@ -149,6 +156,7 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
     archive: features.archive.manager,
     status,
     conditions,
+    refreshConditions: repairLogin && (() => repairLogin.refresh()),
   })
   const health = new NodeHealth(() => replica.view(), env.clock)
   const { events } = replica

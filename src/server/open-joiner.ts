@@ -7,6 +7,7 @@ import type { NodeConfig } from '../config/config.ts'
 import { loadJoinCredentials } from './certificates.ts'
 import { Joiner } from './joiner.ts'
 import { peerStackOf } from './peer-stack.ts'
+import type { JoinCaller } from './repair-login.ts'
 
 /**
  * Creates the joiner of a node with `--join`, with a real clock and network.
@@ -17,7 +18,7 @@ export async function openJoiner(
   config: NodeConfig,
   login: ImmediateLogin | undefined,
   logger: Logger,
-): Promise<{ readonly joiner: Joiner; close(): void }> {
+): Promise<{ readonly joiner: Joiner; readonly caller: JoinCaller; close(): void }> {
   const headers = loginHeaders(login)
   const credentials = await loadJoinCredentials(config, { clock: systemClock(), logger })
   const stack = peerStackOf(config)?.client
@@ -27,6 +28,11 @@ export async function openJoiner(
   const joiner = new Joiner(config, { ...callRuntime(anonymous, clock), connector, logger })
   return {
     joiner,
+    caller: () => ({
+      authorization: headers.authorization,
+      // Without --tls-ca, nodes do not ask for a client certificate.
+      peerName: config.tlsCa === undefined ? undefined : credentials?.commonName,
+    }),
     close() {
       joiner.stop()
       credentials?.close()

@@ -102,6 +102,7 @@ describe('the list of problems', () => {
       'two clusters': ['balsa_alarm'],
       certificate: ['balsa_certificate_expiry_timestamp_seconds'],
       issuer: ['balsa_condition{kind="issuer"}'],
+      'self-repair': ['balsa_condition{kind="self-repair"}'],
       archive: ['balsa_archive_failing'],
       quota: ['balsa_quota_max_used_ratio'],
       standby: ['balsa_follow_failing', `(balsa_follow_lag_seconds) > ${MAX_STANDBY_LAG_MS / 1000}\n`],

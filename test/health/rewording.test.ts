@@ -78,6 +78,9 @@ const SITUATIONS: Readonly<Record<FindingKind, readonly Situation[]>> = {
   issuer: [true, false].map((hasKeys) => ({
     view: { issuers: [{ kind: 'issuer', issuer: 'sso', problem: 'HTTP 503', hasKeys }] },
   })),
+  'self-repair': (['missing', 'invalid', 'notRoot'] as const).map((login) => ({
+    view: { selfRepair: { kind: 'self-repair', login } },
+  })),
   alarm: [
     { view: { alarm: { kind: 'alarm', cause: 'olderCopy', leftBehind: ['n2'] } }, effects: ['CORRUPT'] },
     { view: { alarm: { ...DIVERGED, wrong: 'own' } }, effects: ['CORRUPT'] },

@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import type { Clock } from '../../common/clock.ts'
+import { type Clock, waitAtMost } from '../../common/clock.ts'
 import {
   transferRequest,
   transferResponse,
@@ -37,6 +37,8 @@ export interface NodeDescription {
   readonly archive: () => StatusResponse['archive']
   readonly follow: () => StatusResponse['follow']
   readonly conditions: () => readonly NodeCondition[]
+  /** Resolves once the conditions that take a moment to check are up to date. */
+  readonly refreshConditions?: (() => Promise<void>) | undefined
   readonly memoryUse: () => StatusResponse['memoryUse']
   readonly certificates: () => readonly CertificateStatus[]
 }
@@ -49,6 +51,9 @@ const DISK_CACHE_MS = 5000
 
 /** How long a console request waits for the disk, in milliseconds. A node with a hung disk must still show up. */
 const DISK_WAIT_MS = 100
+
+/** How long a status waits for a password check, in milliseconds. A flood of logins may be ahead of it. */
+const CONDITIONS_WAIT_MS = 500
 
 /** Returns two status readers: `exact` inspects every file on each call, and `quick` only periodically. */
 export function statusReaders(
@@ -70,7 +75,8 @@ export function statusReaders(
   })
   return {
     async exact(request) {
-      await readDisk()
+      const refreshed = description.refreshConditions?.()
+      await Promise.all([readDisk(), refreshed && waitAtMost(clock, CONDITIONS_WAIT_MS, refreshed)])
       return status(request)
     },
     async quick(request) {

@@ -40,6 +40,7 @@ export interface HealthView {
   readonly follow?: FollowProgress | null
   readonly certificates?: readonly { readonly warning: string }[] | undefined
   readonly issuers?: readonly Finding<'issuer'>[]
+  readonly selfRepair?: Finding<'self-repair'> | undefined
 }
 
 /**
@@ -83,6 +84,7 @@ export function findingsOf(view: Omit<HealthView, 'alarm'>): Finding[] {
   for (const { warning } of view.certificates ?? [])
     if (warning !== '') findings.push({ kind: 'certificate', warning })
   if (view.issuers) findings.push(...view.issuers)
+  if (view.selfRepair) findings.push(view.selfRepair)
   return findings
 }
 

@@ -46,6 +46,7 @@ export interface CertificateFiles {
 interface Loaded {
   readonly options: SecureContextOptions
   readonly context: SecureContext
+  readonly commonName: string | undefined
   readonly expiresAt: number
   readonly lists: readonly RevocationList[]
 }
@@ -101,6 +102,11 @@ export class Credentials implements DialTls {
 
   get isShared(): boolean {
     return this.#files.isShared === true
+  }
+
+  /** The user that the certificate logs in as. Undefined if it has no common name, or more than one. */
+  get commonName(): string | undefined {
+    return this.#loaded.commonName
   }
 
   /** When the certificate or its authority expires, in milliseconds since the epoch. */
@@ -264,7 +270,9 @@ async function load({ flags, uses = ['server'], ...files }: CertificateFiles): P
   const context = parseOrThrow(`${flags}-cert ${files.cert}`, 'a usable certificate', () =>
     createSecureContext(options),
   )
-  return { options, context, expiresAt: expiryOf(leaf, authorities), lists }
+  const name: unknown = leaf.toLegacyObject().subject?.CN
+  const commonName = typeof name === 'string' ? name : undefined
+  return { options, context, commonName, expiresAt: expiryOf(leaf, authorities), lists }
 }
 
 function parseOrThrow<T>(file: string, expected: string, parse: () => T): T {

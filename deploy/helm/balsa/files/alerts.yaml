@@ -136,6 +136,14 @@ groups:
           summary: '{{ $labels.instance }} cannot get the keys of a token issuer'
           description: Logins may fail, and withdrawn keys stay trusted. Run `balsa status` for the cause.
 
+      - alert: BalsaSelfRepairBlocked
+        expr: balsa_condition{kind="self-repair"} == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has no login that allows self-repair'
+          description: It cannot rejoin if it loses its data. Run `balsa status` for the cause.
+
       - alert: BalsaRateLimitNear
         expr: max by (job, instance) (balsa_rate_limit_usage_ratio) >= 0.8
         for: 5m

@@ -15,6 +15,7 @@ import { createColors } from '../../output/terminal.ts'
 import { decode, display } from '../../input/values.ts'
 import { warn } from '../../mistakes.ts'
 import { formatTable } from '../../output/columns.ts'
+import { warnOfLostSelfRepair } from './self-repair-warning.ts'
 import { addRevokeToken, addToken, addTokenKeys } from './tokens.ts'
 
 const NOTATION = 'utf8'
@@ -249,6 +250,7 @@ function setChangeAction(
       const { json, tls } = call.options
       if (change.action === 'enable' && tls === undefined && !json)
         await write(invocation.context.stderr, NO_TLS_WARNING)
+      if (change.action === 'enable') await warnOfLostSelfRepair(call)
       if (change.action === 'addUser' && change.password === undefined && flags.password !== false && !json)
         await write(invocation.context.stderr, NO_PASSWORD_WARNING)
       return ExitCode.Ok

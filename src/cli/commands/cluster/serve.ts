@@ -15,6 +15,7 @@ import { describeInvisible } from '../../../config/spelling.ts'
 import { flagOf, SETTING_KEYS, SETTINGS } from '../../../config/settings.ts'
 import { environmentName } from '../../../config/variables.ts'
 import { parseJson } from '../../../common/json.ts'
+import type { NodeSettings } from '../../../server/assembly.ts'
 import type { Joiner } from '../../../server/joiner.ts'
 import type { RunningNode } from '../../../server/node.ts'
 import { openJoiner } from '../../../server/open-joiner.ts'
@@ -106,7 +107,8 @@ async function serve(
   const logger = pino({ level: config.logLevel, base: { node: config.id }, hooks }, context.stdout)
   for (const warning of warnings) logger.warn(warning)
   const joining = config.join === undefined ? undefined : await openJoiner(config, loginOf(env), logger)
-  const run = { config, context, logger, stop, withParent, joiner: joining?.joiner }
+  const settings: NodeSettings = { ...config, joinCaller: joining?.caller }
+  const run = { config: settings, context, logger, stop, withParent, joiner: joining?.joiner }
   try {
     for (;;) {
       const outcome = await runNode(run)
