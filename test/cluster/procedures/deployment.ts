@@ -111,13 +111,13 @@ export class Deployment implements AsyncDisposable {
     })
     for (const machine of this.members) await this.write(machine)
     const expected = this.#acknowledged.join('')
-    for (const machine of this.members) {
+    await this.onAll(async (machine) => {
       const read = ['get', '--prefix', 'key/', '--raw']
       assert.equal(await this.balsa(read, [machine]), expected, `the keys at ${machine.id}`)
       // The leader may have served that read, whereas this one shows the node's own copy.
       const readOwn = (): Promise<string> => this.balsa([...read, '--consistency', 'stale'], [machine])
       await until(`all keys in the copy of ${machine.id}`, async () => (await readOwn()) === expected)
-    }
+    })
   }
 
   /** The last command and the nodes' logs, to explain a failure. */

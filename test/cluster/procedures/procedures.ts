@@ -194,6 +194,7 @@ async function selfRepair(cluster: Deployment, victim: Machine): Promise<void> {
     ...cluster.founding,
     'self-repair': 'on',
     bootstrap: 'off',
+    voters: String(cluster.members.length),
     join: addressesOf(cluster.members),
   }
   for (const machine of cluster.members) {

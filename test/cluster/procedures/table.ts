@@ -4,7 +4,7 @@ import type { History } from './histories.ts'
 import { PROCEDURES } from './procedures.ts'
 
 /** A cell mostly waits for elections and retries, so several share a CPU. */
-const CONCURRENT_CELLS = 4
+const CONCURRENT_CELLS = 6
 
 /**
  * Runs every procedure on a cluster with this history. Each cell builds its own, because the directories record their
@@ -26,7 +26,7 @@ export function describeProcedures(title: string, history: History): void {
           phase = 'a power cut after the procedure'
           await cluster.onAll((machine) => machine.crash())
           await cluster.startAll()
-          await cluster.verify()
+          await cluster.settled()
         } catch (error) {
           throw new Error(`in ${phase}: ${(error as Error).message}\n${cluster.evidence}`, { cause: error })
         }
