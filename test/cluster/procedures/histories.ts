@@ -11,7 +11,7 @@ export async function founded(cluster: Deployment): Promise<void> {
   await cluster.write()
 }
 
-/** The first node has neither `--peers` nor `--join`. */
+/** The first node has neither `--peers` nor `--join`, and gets `--bootstrap off` only for its next start. */
 export async function grown(cluster: Deployment): Promise<void> {
   cluster.members = [await cluster.newMachine()]
   cluster.founding = { peers: peersOf(cluster.members) }
@@ -19,6 +19,7 @@ export async function grown(cluster: Deployment): Promise<void> {
   await cluster.write()
   await add(cluster)
   await add(cluster)
+  cluster.oldest.flags.bootstrap = 'off'
 }
 
 /** Each founder gave way to a new node. So the `--join` of the oldest member names a node that is gone. */

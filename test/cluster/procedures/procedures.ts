@@ -1,6 +1,7 @@
 // The procedures of the manual, step by step. A step that the manual or an error does not give does not belong here.
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
+import { ExitCode } from '../../../src/cli/failure.ts'
 import type { FollowStatus } from '../../../src/wire/recovery/follow.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
@@ -11,13 +12,14 @@ export type Procedure = (cluster: Deployment) => Promise<unknown>
 
 const NEW_PASSWORD = 'the new password'
 
-/** The rows of the table. In every history but the first, the oldest and the newest member have different settings. */
+/** The rows of the table. In most histories, the oldest and the newest member have different settings. */
 export const PROCEDURES: Readonly<Record<string, Procedure>> = {
   'replace the oldest member': (cluster) => replace(cluster, cluster.oldest),
   'replace the oldest member while a later one leads': async (cluster) => {
     await cluster.balsa(['transfer-leader', (await add(cluster)).id])
     await replace(cluster, cluster.oldest)
   },
+  'replace the oldest member, guided only by errors': (cluster) => replaceByAdvice(cluster, cluster.oldest),
   'replace the newest member': (cluster) => replace(cluster, cluster.newest),
   'add a node': (cluster) => add(cluster, cluster.newest),
   'remove the oldest member': (cluster) => remove(cluster, cluster.oldest),
@@ -44,16 +46,37 @@ export async function found(cluster: Deployment, flags: Flags = {}): Promise<voi
 
 /** members.md, "Replace a dead node" */
 async function replace(cluster: Deployment, machine: Machine): Promise<void> {
+  const [other] = await loseDisk(cluster, machine)
+  await replaceVia(cluster, machine, other!.address)
+}
+
+/** An operator who skips the manual starts the node without `--join`, and learns the rest from an error. */
+async function replaceByAdvice(cluster: Deployment, machine: Machine): Promise<void> {
+  const others = await loseDisk(cluster, machine)
+  delete machine.flags.bootstrap
+  // A node whose `--join` is outdated would only search for 30 seconds, with its ports closed.
+  if (machine.flags.join === undefined) await machine.tryStart()
+  const advice = await until('`members replace` to succeed or give advice', async () => {
+    const { errors, exitCode } = await cluster.attempt(['members', 'replace', machine.id], others)
+    return exitCode === ExitCode.Ok || /start it with an empty one and --join ([\d.:]+)/.exec(errors)?.[1]
+  })
+  if (advice === true) return
+  await machine.loseDisk()
+  await replaceVia(cluster, machine, advice)
+}
+
+async function replaceVia(cluster: Deployment, machine: Machine, address: string): Promise<void> {
+  machine.flags = { ...machine.flags, join: address }
+  await machine.start()
+  await cluster.balsa(['members', 'replace', machine.id], cluster.members, /has not reconnected/)
+}
+
+/** Returns the other members, which have acknowledged a write in the meantime. */
+async function loseDisk(cluster: Deployment, machine: Machine): Promise<Machine[]> {
   const others = cluster.members.filter((each) => each !== machine)
   await machine.loseDisk()
   await cluster.write(others[0])
-  const error = await machine.tryStart()
-  if (error !== undefined) {
-    assert.match(error, /Check --join/)
-    machine.flags.join = addressesOf(others)
-    await machine.start()
-  }
-  await cluster.balsa(['members', 'replace', machine.id], cluster.members, /has not reconnected/)
+  return others
 }
 
 /** members.md, "Add a node" */
@@ -90,7 +113,10 @@ async function move(cluster: Deployment, machine: Machine): Promise<void> {
 async function moveAll(cluster: Deployment): Promise<void> {
   await cluster.onAll((machine) => machine.stop())
   await cluster.onAll((machine) => machine.changeAddresses())
-  for (const { flags } of cluster.members) flags.peers = peersOf(cluster.members)
+  for (const { flags } of cluster.members) {
+    flags.peers = peersOf(cluster.members)
+    if (flags.join !== undefined) flags.join = cluster.oldest.address
+  }
   await cluster.startAll()
 }
 
@@ -203,7 +229,6 @@ async function selfRepair(cluster: Deployment, victim: Machine): Promise<void> {
     await machine.start()
     await machine.ready()
   }
-  await victim.loseDisk()
-  await cluster.write(cluster.members.find((machine) => machine !== victim))
+  await loseDisk(cluster, victim)
   await victim.start()
 }
