@@ -26,6 +26,8 @@ export const POLL_MS = 150
 
 const EVIDENCE_LINES = 8
 
+const NOTHING = Promise.resolve(undefined)
+
 /** One run of `balsa serve`. */
 interface Run {
   readonly world: FakeWorld
@@ -95,7 +97,7 @@ export class Machine {
 
   async crash(): Promise<void> {
     // A node that is still looking for its cluster has nothing to kill yet.
-    const node = await Promise.race([this.#run?.starts.at(-1), undefined])
+    const node = await Promise.race([this.#run?.starts.at(-1) ?? NOTHING, NOTHING])
     await node?.kill()
     await this.stop()
   }
