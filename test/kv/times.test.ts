@@ -171,6 +171,16 @@ describe('the revision at a time', () => {
     assert.ok(points.every(({ isAmbiguous }) => !isAmbiguous))
   })
 
+  it('is flagged next to a change that a wrong clock has dated', async () => {
+    const ahead = await writtenAt([0, 10, 2 * HOUR])
+    stamp(ahead, 21)
+    assert.deepEqual(
+      [5, 30].map((seconds) => pointAt(ahead, seconds)?.isApproximate),
+      [false, true],
+    )
+    assert.equal(pointAt(await writtenAt([0, 10, 20 - HOUR, 30]), 15)?.isAmbiguous, true)
+  })
+
   it('does not hide earlier changes while the current leader is behind', async () => {
     for (const behind of [60, HOUR, 9000 * HOUR]) {
       const { revision, revisionBefore, isAmbiguous } = pointAt(

@@ -1,11 +1,13 @@
 import { statSync } from 'node:fs'
 import type { Command } from 'commander'
+import type { Span } from '../../backup/archive/catalog.ts'
 import type { OnRead } from '../../backup/archive/reader/rebuild.ts'
 import type { RestorePoint, Timeline } from '../../backup/archive/reader/timeline.ts'
 import { InvalidArgumentError } from '../../common/errors.ts'
 import type { CliContext } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { parseRevision } from '../input/option-values.ts'
+import { warn } from '../mistakes.ts'
 import type { Progress } from '../output/progress.ts'
 import { quote } from '../input/shell-words.ts'
 import { formatTime, timeOption } from '../input/times.ts'
@@ -70,15 +72,27 @@ export async function openTimeline(
 export async function chooseRestorePoint(
   timeline: Timeline,
   { at, revision, base }: RestorePointFlags,
+  context: CliContext,
 ): Promise<RestorePoint> {
-  if (at === undefined) return timeline.atRevision(revision ?? timeline.end.revision, base)
-  if (at <= Math.max(Date.now(), timeline.end.timeMs)) return await timeline.atTime(at, base)
-  throw new InvalidArgumentError(
-    `${formatTime(at)} is in the future. Check the time zone, or omit --at for the latest state.`,
-    {
-      reason: 'FUTURE_REVISION',
-    },
-  )
+  if (at === undefined)
+    return await timeline.withAllEvents(timeline.atRevision(revision ?? timeline.end.revision, base))
+  if (at > Math.max(Date.now(), timeline.end.timeMs)) {
+    throw new InvalidArgumentError(
+      `${formatTime(at)} is in the future. Check the time zone, or omit --at for the latest state.`,
+      { reason: 'FUTURE_REVISION' },
+    )
+  }
+  const point = await timeline.atTime(at, base)
+  if (point.doubtful !== undefined) {
+    const advice = 'To choose another, see `balsa archive log` and pass --revision'
+    await warn(context, `${describeDoubt(point.doubtful, at)}; using revision ${point.revision}. ${advice}`)
+  }
+  return point
+}
+
+export function describeDoubt({ first, last }: Span, atMs: number): string {
+  const revisions = first === last ? `revision ${first}` : `revisions ${first} to ${last}`
+  return `a clock was wrong, so the changes at ${revisions} may be from before or after ${formatTime(atMs)}`
 }
 
 /** Describes the selected revision, and how the time was interpreted. */
@@ -96,7 +110,7 @@ export function describeRestorePoint(
 /** Describes the restore point for `--json`. */
 export function restorePointJson(
   { archive, end }: Timeline,
-  { revision, base }: RestorePoint,
+  { revision, base, doubtful }: RestorePoint,
   { at }: RestorePointFlags,
 ): object {
   return {
@@ -105,6 +119,7 @@ export function restorePointJson(
     baseRevision: base.revision,
     at: at === undefined ? null : new Date(at).toISOString(),
     endsAt: new Date(end.timeMs).toISOString(),
+    ...(doubtful && { doubtful }),
   }
 }
 

@@ -1,3 +1,4 @@
+import { rateTimes } from '../../common/time-order.ts'
 import {
   isApproximate,
   MAX_TIME_SPANS,
@@ -85,6 +86,11 @@ function pointAt(view: TimesView, atMs: number): PointInTime | undefined {
   const widthOf = (i: number): number => nextMs(i) - spans[i]!.earliestMs
   const passes = [...spans.keys()].filter((i) => spans[i]!.earliestMs <= atMs && atMs < nextMs(i))
   if (passes.length === 0) return undefined
+  // A standby's own clock says nothing about its source's.
+  const lastStamp = view.isStandby === true || view.nowMs === undefined ? [] : [view.nowMs]
+  const maxMs = Math.max(nowMs, atMs) + MAX_AHEAD_MS
+  const ratings = rateTimes([...spans.map(({ earliestMs }) => earliestMs), ...lastStamp], maxMs)
+  const isDisputed = (i: number): boolean => i < spans.length && ratings[i] !== 'sound'
   const chosen = passes.reduce((best, i) => (widthOf(i) <= widthOf(best) ? i : best))
   // The time may also have occurred before the first span.
   const rivals = [-1, ...passes].filter((i) => i !== chosen && atMs < nextMs(i))
@@ -96,10 +102,11 @@ function pointAt(view: TimesView, atMs: number): PointInTime | undefined {
   const isBlurred = includesTime(chosen) && isApproximate(span)
   const precedesUnknown = span.lastRevision + 1 < (spans[chosen + 1]?.firstRevision ?? revision + 1)
   const mayLag = view.isStandby === true && span.lastRevision >= revision
+  const isAmbiguous = isDisputed(chosen) || rivals.some((i) => nextMs(i) <= maxMs)
   return {
     revision: readableAs(view, isBlurred ? span.firstRevision - 1 : span.lastRevision),
     revisionBefore: readableAs(view, revisionBefore),
-    isApproximate: isBlurred || precedesUnknown || mayLag,
-    isAmbiguous: rivals.some((i) => nextMs(i) <= Math.max(nowMs, atMs) + MAX_AHEAD_MS),
+    isApproximate: isBlurred || precedesUnknown || mayLag || (!isAmbiguous && isDisputed(chosen + 1)),
+    isAmbiguous,
   }
 }

@@ -12,11 +12,11 @@ import {
 } from '../../../src/replica/writes/own-entries.ts'
 import { decodeCommand, decodeTimeStamp } from '../../../src/wire/log/command.ts'
 import { FeatureLevels } from '../../../src/replica/peers/feature-levels.ts'
-import { ManualClock } from '../../support/manual-clock.ts'
+import { ManualClock, SkewedClock } from '../../support/manual-clock.ts'
 
 /** A leader whose newest stamp is `stampMs`, and that compacts to `revision`. */
 function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
-  const clock = new ManualClock()
+  const clock = new SkewedClock()
   const compactions = { due: () => revision, isPressed: false, isWaiting: false }
   const own = ownEntries(clock, compactions, levels, (count) => new Uint8Array(count))
   const applied = { index: 9, term: 3, checksum: 0 }
@@ -39,8 +39,19 @@ function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
     if (first !== undefined) applied.index++
     return first && decodeTimeStamp(first.data)
   }
-  return { compactions, due, stamp, applied, state, pass: (ms: number) => clock.pass(ms) }
+  return { clock, compactions, due, stamp, applied, state, pass: (ms: number) => clock.pass(ms) }
 }
+
+describe('an idle leader', () => {
+  it('adds one stamp after its wall clock was set back', () => {
+    const { clock, pass, stamp } = leader(0)
+    pass(BUSY_STAMP_MS)
+    stamp(true)
+    clock.skewMs = -3_600_000
+    const stamps = [1, 2].map(() => (pass(BUSY_STAMP_MS), stamp(false)))
+    assert.deepEqual(stamps, [2 * BUSY_STAMP_MS, undefined])
+  })
+})
 
 describe('the cluster identity', () => {
   it('is proposed once per term, as soon as a node is leader and all members support the level', () => {

@@ -35,7 +35,7 @@ export type OnRead = (bytes: number) => void
 /** Opens a restore point for reading. */
 export function openRestorePoint(
   archive: Archive,
-  { base, revision, untilMs, reached }: RestorePoint,
+  { base, revision, untilMs, lastEvent, reached }: RestorePoint,
   onRead: OnRead,
 ): RestoreInput {
   async function* source(): AsyncGenerator<Uint8Array> {
@@ -48,10 +48,12 @@ export function openRestorePoint(
     const batch: RevisionRecord[] = []
     let bytes = 0
     for await (const record of archive.records(base.revision, revision, base)) {
-      const { changes, offset, timeMs = 0 } = record
-      if (record.revision === revision && changes.length + offset === 0 && timeMs > untilMs) {
+      const { changes, offset, sequence, timeMs = 0 } = record
+      const isLater =
+        lastEvent === undefined || sequence === undefined ? timeMs > untilMs : sequence > lastEvent
+      if (record.revision === revision && changes.length + offset === 0 && isLater) {
         // Numbered events are ordered, so all the remaining ones are also too late.
-        if (record.sequence !== undefined) break
+        if (sequence !== undefined) break
         continue
       }
       batch.push(record)

@@ -1,8 +1,10 @@
 import { CompactedError, DamagedDataError, InvalidArgumentError } from '../../../common/errors.ts'
+import { isBelieved, ORDER_TOLERANCE_MS } from '../../../common/time-order.ts'
 import { Lineage } from '../../../kv/history/lineage.ts'
 import type { RevisionRecord } from '../../../wire/recovery/revision-record.ts'
 import type { Archive } from '../archive.ts'
 import { type Base, type Catalog, catalogOf, reachOf, type Span, spansOf } from '../catalog.ts'
+import { bracketOf, type Cut, findCut, type Mark, marksOf } from './cut.ts'
 
 /** A past state of the archived cluster, and the base backup to rebuild it from. */
 export interface RestorePoint {
@@ -13,6 +15,10 @@ export interface RestorePoint {
    * this time.
    */
   readonly untilMs: number
+  /** If a wrong clock has dated some of those changes, the number of the last one to include. It overrides `untilMs`. */
+  readonly lastEvent?: number | undefined
+  /** The revisions that may be on either side of the requested time, because of a wrong clock. */
+  readonly doubtful?: Span | undefined
   /** The newest revision in the archive. A restored cluster starts above it. */
   readonly reached?: number
 }
@@ -21,28 +27,40 @@ export interface RestorePoint {
 export class Timeline {
   readonly archive: Archive
   readonly catalog: Catalog
-  /** The newest revision and time of anything in the archive. */
+  /** The newest revision and time of anything in the archive, apart from times that are out of order. */
   readonly end: { readonly revision: number; readonly timeMs: number }
   readonly #formatTime: (ms: number) => string
+  readonly #nowMs: number
+  /** The latest time in any name, right or wrong. */
+  readonly #maxTimeMs: number
 
-  private constructor(archive: Archive, catalog: Catalog, formatTime: (ms: number) => string) {
+  private constructor(archive: Archive, catalog: Catalog, formatTime: (ms: number) => string, nowMs: number) {
     const { bases, segments } = catalog
     this.archive = archive
     this.catalog = catalog
     this.#formatTime = formatTime
+    this.#nowMs = nowMs
+    this.#maxTimeMs = [...bases, ...segments].reduce((max, { timeMs }) => Math.max(max, timeMs), 0)
+    const marks = marksOf(catalog, nowMs)
+    // If even the last name is in the future, it may be the reader's clock that is wrong.
+    const believed = marks.filter(({ rating }, i) => isBelieved(rating) || i === marks.length - 1)
     this.end = {
       revision: segments.reduce((max, { last }) => Math.max(max, last), bases.at(-1)!.revision),
-      timeMs: [...bases, ...segments].reduce((max, { timeMs }) => Math.max(max, timeMs), 0),
+      timeMs: believed.reduce((max, { timeMs }) => Math.max(max, timeMs), 0),
     }
   }
 
   /** Lists an archive, which must have a base backup. `formatTime` formats the times in messages. */
-  static async of(archive: Archive, formatTime: (ms: number) => string): Promise<Timeline> {
+  static async of(
+    archive: Archive,
+    formatTime: (ms: number) => string,
+    nowMs = Date.now(),
+  ): Promise<Timeline> {
     // A listing can miss segments that are merged concurrently. The second listing includes their replacement.
     const listings = [await archive.catalog(), await archive.catalog()]
     const objects = listings.flatMap(({ bases, segments }) => [...bases, ...segments])
     const { segments } = catalogOf([...new Map(objects.map((object) => [object.name, object])).values()])
-    return new Timeline(archive, { bases: listings[1]!.bases, segments }, formatTime)
+    return new Timeline(archive, { bases: listings[1]!.bases, segments }, formatTime, nowMs)
   }
 
   /** The revisions between the oldest base and the end that cannot be restored. */
@@ -82,75 +100,111 @@ export class Timeline {
     if (base === undefined) throw this.#tooOldError(`Revision ${limit}`)
     const reach = reachOf(this.catalog, base.revision)
     if (reach < revision) throw this.#gapError(`Revision ${revision}`, reach)
-    return { base, revision, untilMs: this.end.timeMs, reached: this.end.revision }
+    return { base, revision, untilMs: this.#maxTimeMs, reached: this.end.revision }
+  }
+
+  /** Extends a result of `atRevision` to the events that a wrong clock has dated after the end of the archive. */
+  async withAllEvents(point: RestorePoint): Promise<RestorePoint> {
+    const { base, revision, untilMs } = point
+    let [lastEvent, latestMs] = [0, 0]
+    for await (const { sequence = 0, timeMs = 0 } of this.archive.records(revision, revision, base))
+      [lastEvent, latestMs] = [Math.max(lastEvent, sequence), Math.max(latestMs, timeMs)]
+    if (latestMs <= untilMs) return point
+    // Otherwise they were archived after the listing.
+    const { segments } = await this.archive.catalog()
+    return segments.every(({ timeMs }) => timeMs < latestMs) ? { ...point, lastEvent } : point
   }
 
   /**
-   * Finds the restore point that includes all changes up to a time and none after it. Throws like `atRevision`, and
-   * also if missing timestamps make the result ambiguous.
+   * Finds the restore point that includes all changes up to a time and none after it, or the likeliest one if a clock
+   * was wrong around then. Throws like `atRevision`, and also if missing timestamps make the result ambiguous.
    */
   async atTime(untilMs: number, newestBase = Infinity): Promise<RestorePoint> {
     const time = this.#formatTime(untilMs)
-    const base = this.catalog.bases.findLast(
-      ({ timeMs, revision }) => timeMs <= untilMs && revision <= newestBase,
-    )
-    if (base === undefined) throw this.#tooOldError(time)
-    const reach = reachOf(this.catalog, base.revision)
-    let revision = this.#reachedBy(untilMs, { first: base.revision, last: reach })
-    let undated = 0
-    let hasUndatedAccessChange = false
-    for await (const record of this.archive.records(revision, reach, base)) {
-      const { changes, rights, sequence, timeMs } = record
-      if (timeMs === undefined) {
-        if (changes.length > 0) undated = record.revision
-        else hasUndatedAccessChange ||= rights !== undefined && sequence !== undefined
-      } else if (timeMs <= untilMs) {
-        // An event can also have a later revision than the last change, on a standby or after a promotion.
-        revision = record.revision
-        hasUndatedAccessChange = false
-      } else if (changes.length > 0 || sequence !== undefined) break
-    }
-    if (undated > revision) {
+    const nowMs = this.#nowFor(untilMs)
+    const marks = marksOf(this.catalog, nowMs)
+    const bracket = bracketOf(marks, untilMs)
+    const bases = marks.filter(({ base, revision }) => base !== undefined && revision <= newestBase)
+    const isEarlier = ({ rating, timeMs }: Mark): boolean => rating === 'sound' && timeMs <= untilMs
+    // The time of a base does not matter once a later revision is known to be early enough.
+    const baseFor = (revision = -1): Mark | undefined =>
+      bases.findLast((mark) => mark.revision < revision || isEarlier(mark))
+    const start = baseFor(bracket.before?.revision) ?? bases[0]
+    if (start === undefined) throw this.#tooOldError(time)
+    const reach = reachOf(this.catalog, start.revision)
+    const named = Math.max(start.revision, Math.min(reach, bracket.before?.revision ?? 0))
+    const startsLater = start.timeMs > untilMs && named === start.revision
+    if (startsLater && start.rating === 'sound') throw this.#tooOldError(time)
+    // The records of the last earlier segment may contradict its name.
+    const { first = Infinity } = this.catalog.segments.find(({ last }) => last === named) ?? {}
+    const from = Math.max(start.revision, Math.min(named, first - 1))
+    const cut = await findCut(this.archive.records(from, reach, start.base), untilMs, bracket, nowMs)
+    if (startsLater && cut.revision === undefined) throw this.#tooOldError(time)
+    // An event can also have a later revision than the last change, on a standby or after a promotion.
+    const revision = Math.max(named, cut.revision ?? 0)
+    if (cut.undated > revision) {
       throw new InvalidArgumentError(
-        `Cannot determine whether revisions ${revision + 1} to ${undated} were written before or after ${time}. ` +
+        `Cannot determine whether revisions ${revision + 1} to ${cut.undated} were written before or after ${time}. ` +
           'Inspect them with `balsa archive log`, then pass --revision.',
       )
     }
-    if (hasUndatedAccessChange && untilMs < this.end.timeMs) {
+    if ((cut.undatedAccess ?? -1) >= named && untilMs < this.end.timeMs) {
       throw new InvalidArgumentError(
         `Cannot determine whether users or roles were changed before or after ${time}. ` +
           `Pass --revision ${revision} to include that change, or an earlier revision to exclude it.`,
       )
     }
     if (revision === reach && reach < this.end.revision) throw this.#gapError(time, reach)
-    return { base, revision, untilMs, reached: this.end.revision }
+    const { doubtful, lastEvent } = cut
+    return {
+      base: (baseFor(revision) ?? start).base!,
+      revision,
+      untilMs,
+      reached: this.end.revision,
+      ...(doubtful && { doubtful }),
+      ...(lastEvent !== undefined && { lastEvent }),
+    }
   }
 
   /**
-   * Reads the key changes between two times, oldest first. Changes without a timestamp are included if they could
-   * fall in that range.
+   * Reads the key changes between two times, oldest first. Changes with a missing or doubtful timestamp are included
+   * if they could fall in that range.
+   *
+   * @param onDoubt called with the revisions that may be on either side of one of the times, because of a wrong clock
    */
-  async *changes(sinceMs: number, untilMs: number): AsyncGenerator<RevisionRecord> {
+  async *changes(
+    sinceMs: number,
+    untilMs: number,
+    onDoubt: (revisions: Span, atMs: number) => Promise<void> | void = () => {},
+  ): AsyncGenerator<RevisionRecord> {
     for (const span of spansOf(this.catalog)) {
-      for await (const record of this.archive.changes(this.#reachedBy(sinceMs - 1, span), span.last)) {
+      const since = sinceMs > 0 ? await this.#cutChanges(span, sinceMs - 1) : undefined
+      const until = untilMs < Infinity ? await this.#cutChanges(span, untilMs) : undefined
+      if (since?.doubtful) await onDoubt(since.doubtful, sinceMs)
+      if (until?.doubtful) await onDoubt(until.doubtful, untilMs)
+      const from = Math.min(since?.revision ?? span.first, (since?.doubtful?.first ?? Infinity) - 1)
+      const to = until ? Math.max(until.revision, until.undated, until.doubtful?.last ?? 0) : span.last
+      if (from >= to) continue
+      for await (const record of this.archive.changes(from, to)) {
         const { timeMs = sinceMs } = record
-        if (timeMs < sinceMs) continue
-        if (timeMs > untilMs) return
-        yield record
+        const isJustBefore = timeMs < sinceMs && timeMs >= sinceMs - ORDER_TOLERANCE_MS
+        if (!isJustBefore) yield record
       }
     }
   }
 
-  /** The last revision of a span that is older than `timeMs`, judging by segment names alone. */
-  #reachedBy(timeMs: number, { first, last }: Span): number {
-    let reached = first
-    for (const segment of this.catalog.segments) {
-      if (segment.last <= first || segment.last > last) continue
-      // If a later segment has an earlier time, its writer's clock was behind.
-      if (segment.timeMs > timeMs) break
-      reached = Math.max(reached, segment.last)
-    }
-    return reached
+  /** Finds a time among the key changes of a span. */
+  async #cutChanges({ first, last }: Span, atMs: number): Promise<Cut & { readonly revision: number }> {
+    const nowMs = this.#nowFor(atMs)
+    const bracket = bracketOf(marksOf(this.catalog, nowMs), atMs)
+    const from = Math.max(first, Math.min(last, bracket.before?.revision ?? 0))
+    const cut = await findCut(this.archive.changes(from, last), atMs, bracket, nowMs)
+    return { ...cut, revision: cut.revision ?? from }
+  }
+
+  /** Whoever asks for a time after the reader's own goes by another clock. */
+  #nowFor(atMs: number): number {
+    return atMs > this.#nowMs + ORDER_TOLERANCE_MS ? Infinity : this.#nowMs
   }
 
   #tooOldError(subject: string): Error {

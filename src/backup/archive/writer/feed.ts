@@ -216,7 +216,9 @@ function timesOf(
   if (span === undefined || isApproximate(span)) return { span, timeMs: appliedAtMs }
   // Every leader archives the same period, whether or not the next stamp has shortened it by then.
   const latestMs = Math.max(span.latestMs, span.earliestMs + STAMP_VALID_MS)
-  return { span: { ...span, latestMs }, timeMs: Math.min(appliedAtMs ?? Infinity, span.latestMs) }
+  // Nothing is applied before it is written, so this node's clock was behind the leader's.
+  const isBound = appliedAtMs !== undefined && appliedAtMs >= span.earliestMs - STAMP_VALID_MS
+  return { span: { ...span, latestMs }, timeMs: Math.min(isBound ? appliedAtMs : Infinity, span.latestMs) }
 }
 
 /** True while some events may exist only in the journal. */

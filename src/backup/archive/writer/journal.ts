@@ -98,7 +98,7 @@ export class Journal {
     const now = this.#deps.now()
     const isLive =
       this.#deps.isLeaderIn(term) ||
-      (index > this.#deps.replayEnd && now - this.#stampedAtMs < FRESH_STAMP_MS)
+      (index > this.#deps.replayEnd && Math.abs(now - this.#stampedAtMs) < FRESH_STAMP_MS)
     const timeMs = isLive ? now : undefined
     const user = accessControl.table.users.length === 0 ? undefined : nameOf(userOf(entry))
     const last = this.#unsaved.at(-1)

@@ -8,6 +8,7 @@ import {
   chooseRestorePoint,
   type RestorePointFlags,
   restorePointJson,
+  describeDoubt,
   describeRestorePoint,
   openTimeline,
   progressReporter,
@@ -165,7 +166,8 @@ async function log(
   for (const { first, last } of await timeline.gaps())
     await write(stderr, `balsa: the archive is missing revisions ${first} to ${last}\n`)
   let count = 0
-  for await (const { revision, timeMs, user, changes } of timeline.changes(since, until)) {
+  const records = timeline.changes(since, until, (span, atMs) => warn(context, describeDoubt(span, atMs)))
+  for await (const { revision, timeMs, user, changes } of records) {
     signal.throwIfAborted()
     const lines = changes
       .filter(
@@ -200,7 +202,7 @@ async function get(
   flags: GetFlags,
 ): Promise<number> {
   const { entriesOf, lifetimeIn, openRestorePoint, withState } = await loadRebuildModule()
-  const restorePoint = await chooseRestorePoint(timeline, flags)
+  const restorePoint = await chooseRestorePoint(timeline, flags, context)
   using progress = showProgress(context.stderr, 'Reading', 0)
   const archivedState = openRestorePoint(timeline.archive, restorePoint, progressReporter(progress, signal))
   const records = new ExportRecords(flags.keepTtl)
@@ -237,7 +239,7 @@ async function verify(
   const restorePoint =
     (flags.at ?? flags.revision ?? flags.base) === undefined
       ? undefined
-      : await chooseRestorePoint(timeline, flags)
+      : await chooseRestorePoint(timeline, flags, context)
   {
     using progress = showProgress(context.stderr, 'Verifying', 0)
     const onRead = progressReporter(progress, signal)

@@ -326,7 +326,7 @@ async function fromArchive(
   const timeline = await openTimeline(location, identities, context, signal)
   const restorePoint =
     flags.restorePoint === undefined
-      ? await chooseRestorePoint(timeline, flags)
+      ? await chooseRestorePoint(timeline, flags, context)
       : parseRestorePointId(flags.restorePoint, timeline)
   const description = describeRestorePoint(timeline, restorePoint, flags)
   // Clocks and time zones differ between machines, and the archive may grow between restores. Members that start from
@@ -362,13 +362,14 @@ async function fromArchive(
   }
 }
 
-function formatRestorePointId({ revision, base, untilMs, reached = 0 }: RestorePoint): string {
-  return `${revision}-${base.timeMs}-${untilMs}${reached > revision ? `-${reached}` : ''}`
+function formatRestorePointId({ revision, base, untilMs, lastEvent, reached = 0 }: RestorePoint): string {
+  const events = lastEvent === undefined ? '' : `-e${lastEvent}`
+  return `${revision}-${base.timeMs}-${untilMs}${reached > revision ? `-${reached}` : ''}${events}`
 }
 
 function parseRestorePointId(id: string, { catalog, archive, end }: Timeline): RestorePoint {
-  const [, revision = 0, baseMs, untilMs = 0, later] =
-    /^(\d+)-(\d+)-(\d{13})(?:-(\d+))?$/.exec(id)?.map(Number) ?? []
+  const [, revision = 0, baseMs, untilMs = 0, later, lastEvent] =
+    /^(\d+)-(\d+)-(\d{13})(?:-(\d+))?(?:-e(\d+))?$/.exec(id)?.map(Number) ?? []
   const base = catalog.bases.findLast((base) => base.timeMs === baseMs && base.revision <= revision)
   if (base === undefined)
     throw new UsageError(
@@ -382,7 +383,7 @@ function parseRestorePointId(id: string, { catalog, archive, end }: Timeline): R
         'Leave out --restore-point to be told another, and restore all members with that',
     )
   }
-  return { base, revision, untilMs, reached }
+  return { base, revision, untilMs, lastEvent: Number.isNaN(lastEvent) ? undefined : lastEvent, reached }
 }
 
 /** Executes the plan. On failure, removes everything that was created. */
