@@ -8,8 +8,11 @@ import { fileURLToPath } from 'node:url'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { findArchives, type Archive } from '../../../src/backup/archive/archive.ts'
 import { spansOf } from '../../../src/backup/archive/catalog.ts'
-import { mergeSegments, prune } from '../../../src/backup/archive/maintenance.ts'
+import { mergeSegments } from '../../../src/backup/archive/maintenance.ts'
+import { prune } from '../../../src/backup/archive/retention.ts'
 import { openStore } from '../../../src/backup/archive/stores/open.ts'
+import { systemClock } from '../../../src/common/clock.ts'
+import { ClockWitness } from '../../../src/common/clock-witness.ts'
 import type { BalsaClient } from '../../../src/index.ts'
 import { NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import { TestCluster } from '../../../test/support/cluster.ts'
@@ -176,7 +179,7 @@ export async function checkArchive(checks: Checks, server: S3Server, scenario: S
         })
     })
     await checks.check('prunes the old base without a key, and then needs only the new key', async () => {
-      await prune(archive, Date.now(), 0)
+      await prune(archive, new ClockWitness(systemClock()).bounds(0), 0, 0)
       assert.equal((await archive.catalog()).bases.length, 1)
       assert.equal(await restore(...newKey.identity), last)
       await balsa('archive', 'verify', url, ...newKey.identity)

@@ -115,7 +115,7 @@ export const RECOVERY: readonly Mutant[] = [
     mistake: 'Retention trusts an encrypted base without verifying its checksum',
     edits: [
       {
-        file: 'src/backup/archive/maintenance.ts',
+        file: 'src/backup/archive/retention.ts',
         find: `await archive.verifyBase(kept)`,
         replace: `if (!isEncrypted(kept)) await archive.verifyBase(kept)`,
       },

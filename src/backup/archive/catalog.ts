@@ -89,3 +89,8 @@ export function spansOf(catalog: Catalog): Span[] {
       spans.push({ first: revision, last: reachOf(catalog, revision) })
   return spans
 }
+
+/** True if a segment ends at a base's revision and was written before it. */
+export function endsAt({ last, timeMs }: Segment, base: Base): boolean {
+  return last === base.revision && timeMs < base.timeMs
+}

@@ -1,7 +1,6 @@
 import { DamagedDataError } from '../../common/errors.ts'
-import { Level } from '../../kv/feature-level.ts'
 import type { Archive } from './archive.ts'
-import { type Base, type Catalog, isEncrypted, type Segment } from './catalog.ts'
+import { type Catalog, endsAt, isEncrypted, type Segment } from './catalog.ts'
 import { MissingObjectError } from './stores/object-store.ts'
 import { MIB } from '../../common/units.ts'
 
@@ -25,12 +24,13 @@ const REPLAY_BYTES = 32 * MIB
 export function isBaseDue({ bases, segments }: Catalog, nowMs: number, keepMs: number): boolean {
   const base = bases.at(-1)
   if (base === undefined) return true
-  const since = segments.filter(({ last, timeMs }) => last > base.revision || timeMs > base.timeMs)
-  const bytes = since.reduce((sum, segment) => sum + segment.bytes, 0)
-  return (
-    bytes > Math.max(base.bytes, REPLAY_BYTES) ||
-    (bytes > 0 && nowMs - base.timeMs >= Math.min(DAY_MS, keepMs))
+  const since = segments.filter(
+    ({ last, timeMs }) => last > base.revision || (timeMs > base.timeMs && timeMs <= nowMs),
   )
+  const bytes = since.reduce((sum, segment) => sum + segment.bytes, 0)
+  // A base from the future must not hold up the next one until its time has come.
+  const ageMs = Math.abs(nowMs - base.timeMs)
+  return bytes > Math.max(base.bytes, REPLAY_BYTES) || (bytes > 0 && ageMs >= Math.min(DAY_MS, keepMs))
 }
 
 /**
@@ -79,61 +79,4 @@ function runsOf({ bases, segments }: Catalog, nowMs: number): Segment[][] {
     } else runs.push({ segments: [segment], endMs, era, last: segment.last, bytes: segment.bytes })
   }
   return runs.map((run) => run.segments).filter((run) => run.length > 1)
-}
-
-/** True if a segment ends at a base's revision and was written before it. */
-function endsAt({ last, timeMs }: Segment, base: Base): boolean {
-  return last === base.revision && timeMs < base.timeMs
-}
-
-/**
- * Deletes everything that is not needed to restore to a time within the last `keepMs`, that is, everything before the
- * newest base older than that. Verifies that base first; if it is damaged, deletes nothing and throws
- * DamagedDataError.
- */
-export async function prune(archive: Archive, nowMs: number, keepMs: number): Promise<void> {
-  const { bases, segments } = await archive.catalog()
-  // Stop at the first recent base: any old timestamp after it must come from an incorrect clock.
-  const firstRecent = bases.findIndex(({ timeMs }) => timeMs > nowMs - keepMs)
-  const old = bases.slice(0, firstRecent === -1 ? undefined : firstRecent)
-  const kept = old.pop()
-  if (kept === undefined) return
-  const obsolete = segments.filter(({ last }) => last < kept.revision)
-  try {
-    const ending = segments.filter((segment) => endsAt(segment, kept))
-    for await (const segment of supersededBy(archive, kept, ending)) obsolete.push(segment)
-    if (old.length + obsolete.length === 0) return
-    await archive.verifyBase(kept)
-  } catch (error) {
-    // Another writer has already pruned past this base.
-    if (error instanceof MissingObjectError) return
-    throw error
-  }
-  // Delete bases first, so that a crash never leaves a base without its changes.
-  for (const { name } of old) await archive.delete(name)
-  await archive.deleteSegments(obsolete)
-}
-
-/**
- * Among the segments that end at a base's revision, finds those whose events the base includes. Timestamps cannot
- * decide this: an event can occur between the snapshot and the base's timestamp, and leaders' clocks differ.
- */
-async function* supersededBy(
-  archive: Archive,
-  base: Base,
-  segments: readonly Segment[],
-): AsyncGenerator<Segment> {
-  if (segments.length === 0) return
-  const { events, featureLevel } = await archive.summaryOf(base)
-  if (featureLevel < Level.Identity) return
-  for (const segment of segments) {
-    let last = 0
-    try {
-      last = await archive.lastEventOf(segment)
-    } catch (error) {
-      // A damaged segment is of no use to any restore.
-      if (!(error instanceof DamagedDataError)) throw error
-    }
-    if (last <= events) yield segment
-  }
 }

@@ -4,7 +4,7 @@ import { buffer } from 'node:stream/consumers'
 import { describe, it } from 'node:test'
 import { gunzipSync } from 'node:zlib'
 import type { Archive } from '../../../src/backup/archive/archive.ts'
-import { mergeSegments, prune } from '../../../src/backup/archive/maintenance.ts'
+import { mergeSegments } from '../../../src/backup/archive/maintenance.ts'
 import {
   findConflict,
   findResumePosition,
@@ -15,7 +15,17 @@ import { Lineage } from '../../../src/kv/history/lineage.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import { AGE } from '../../../src/backup/encryption.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../../src/wire/recovery/revision-record.ts'
-import { archiveIn, assertReads, history, HOUR_MS, KEYS, timeOf, write, writeBase } from './support.ts'
+import {
+  archiveIn,
+  assertReads,
+  history,
+  HOUR_MS,
+  KEYS,
+  pruneAt,
+  timeOf,
+  write,
+  writeBase,
+} from './support.ts'
 
 type Key = keyof typeof KEYS
 
@@ -108,7 +118,7 @@ describe('an encrypted archive', () => {
       assert.deepEqual(await restore(reader('new'), 4), ['event 2', '3', '3', '4'])
       assert.deepEqual(await restore(reader('old'), 1), ['1'])
       await assert.rejects(restore(reader('new'), 1), /wrong key/)
-      await prune(node('new'), HOUR_MS, 1)
+      await pruneAt(node('new'), HOUR_MS, 1)
       assert.equal(objects.size, 2)
       const { segments } = await node().catalog()
       assert.equal(segments[0]!.first, isMergedEarly ? 1 : 3)
@@ -147,11 +157,11 @@ describe('an encrypted archive', () => {
     const [name, intact] = [...objects].at(-1)!
     for (let at = 0; at < intact.length; at += 7) {
       objects.set(name, flipped(intact, at))
-      await assert.rejects(prune(node('new'), HOUR_MS, 1), DamagedDataError)
+      await assert.rejects(pruneAt(node('new'), HOUR_MS, 1), DamagedDataError)
     }
     assert.equal(objects.size, 2)
     objects.set(name, intact)
-    await prune(node('new'), HOUR_MS, 1)
+    await pruneAt(node('new'), HOUR_MS, 1)
     assert.deepEqual([...objects.keys()], [name])
   })
 

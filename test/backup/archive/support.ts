@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { Archive, type ArchiveOptions } from '../../../src/backup/archive/archive.ts'
+import { prune } from '../../../src/backup/archive/retention.ts'
 import { MissingObjectError, type ObjectStore } from '../../../src/backup/archive/stores/object-store.ts'
 import { Level } from '../../../src/kv/feature-level.ts'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
@@ -74,6 +75,7 @@ export function writeBase(
   revision: number,
   eventCount = 0,
   lineage = Lineage.NONE,
+  timeMs = timeOf(revision),
 ): Promise<void> {
   const archiveAndStandby = {
     ...NO_ARCHIVE_OR_STANDBY,
@@ -87,7 +89,12 @@ export function writeBase(
     encoder.begin({ revision, meta } as BackupFileHead),
     encoder.end({ chunks: 0, rows: 0, keys: 0, sessions: 0 }),
   ]
-  return archive.writeBase({ revision, timeMs: timeOf(revision) }, backup)
+  return archive.writeBase({ revision, timeMs }, backup)
+}
+
+/** Applies retention by a clock that is beyond doubt. */
+export async function pruneAt(archive: Archive, nowMs: number, keepMs: number): Promise<void> {
+  await prune(archive, { state: 'steady', nowMs, earliestMs: nowMs, latestMs: nowMs }, 0, keepMs)
 }
 
 export async function assertReads(

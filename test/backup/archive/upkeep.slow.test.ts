@@ -5,10 +5,10 @@ import { setImmediate } from 'node:timers/promises'
 import fc from 'fast-check'
 import type { Archive } from '../../../src/backup/archive/archive.ts'
 import { spansOf } from '../../../src/backup/archive/catalog.ts'
-import { isBaseDue, mergeSegments, prune } from '../../../src/backup/archive/maintenance.ts'
+import { isBaseDue, mergeSegments } from '../../../src/backup/archive/maintenance.ts'
 import { DamagedDataError } from '../../../src/common/errors.ts'
 import { EMPTY_RECORD, type RevisionRecord } from '../../../src/wire/recovery/revision-record.ts'
-import { archiveIn, assertReads, history, HOUR_MS, timeOf, write, writeBase } from './support.ts'
+import { archiveIn, assertReads, history, HOUR_MS, pruneAt, timeOf, write, writeBase } from './support.ts'
 
 describe('archive objects', () => {
   it('keep the newest permissions last, even if a crash lost their timestamp', async () => {
@@ -79,10 +79,10 @@ describe('archive objects', () => {
     const { name } = bases[1]!
     const intact = await buffer(archive.store.get(name))
     objects.set(name, intact.subarray(0, -9))
-    await assert.rejects(prune(archive, HOUR_MS, 1), DamagedDataError)
+    await assert.rejects(pruneAt(archive, HOUR_MS, 1), DamagedDataError)
     assert.equal(objects.size, 5)
     objects.set(name, intact)
-    await prune(archive, HOUR_MS, 1)
+    await pruneAt(archive, HOUR_MS, 1)
     assert.deepEqual([...objects.keys()], ['notes.txt', name, segments[1]!.name])
   })
 
@@ -100,7 +100,7 @@ describe('archive objects', () => {
     await writeEarly(1)
     await writeEarly(3, 4)
     await writeEarly(2, 3)
-    await prune(archive, HOUR_MS, 1)
+    await pruneAt(archive, HOUR_MS, 1)
     await assertReads(archive, 5, 5, [2, 3, 4].map(event))
   })
 
@@ -140,7 +140,7 @@ describe('archive objects', () => {
               write(archive, behind + 1, last).then(() => (stored = Math.max(stored, last))),
             base: (archive: Archive) => writeBase(archive, behind),
             merge: (archive: Archive) => mergeSegments(archive, timeOf(stored) + back * (HOUR_MS / 2)),
-            prune: (archive: Archive) => prune(archive, timeOf(stored), timeOf(keep)),
+            prune: (archive: Archive) => pruneAt(archive, timeOf(stored), timeOf(keep)),
           }
           await writers[writer]!.advance(jobs[job], steps)
           if (crashes) writers[writer] = new SteppedWriter(objects)

@@ -220,6 +220,7 @@ export class ArchiveManager {
     }
     const journal = (this.#journal = new Journal(replica.machine, journalDeps, pages))
     const unsubscribe = replica.events.applied.subscribe((entry) => journal.applied(entry, replica.machine))
+    const stopSampling = replica.events.ticked.observe(() => void replica.wallClock.sample())
     const removeHold = replica.compaction.retain({
       neededAfter: () => this.#archived,
       hurry: () => this.#hurry(),
@@ -230,6 +231,7 @@ export class ArchiveManager {
     })
     this.#disable = () => {
       unsubscribe()
+      stopSampling()
       removeHold()
       journal.close()
       this.#journal = this.#disable = undefined

@@ -14,7 +14,8 @@ import { Archive } from '../archive.ts'
 import { type Catalog, spansOf } from '../catalog.ts'
 import type { Compression } from '../compression.ts'
 import type { openStore } from '../stores/open.ts'
-import { isBaseDue, mergeSegments, prune } from '../maintenance.ts'
+import { isBaseDue, mergeSegments } from '../maintenance.ts'
+import { prune } from '../retention.ts'
 import { type BaseAuthor, storeBase } from './base.ts'
 import { Feed, isReadable, type FeedPosition } from './feed.ts'
 import type { Journal } from './journal.ts'
@@ -35,7 +36,7 @@ const REMINDER_MS = 10 * 60_000
 export interface ArchiverDeps {
   readonly replica: Pick<
     Replica,
-    'diskStatus' | 'machine' | 'randomBytes' | 'scheduler' | 'snapshot' | 'store'
+    'diskStatus' | 'machine' | 'randomBytes' | 'scheduler' | 'snapshot' | 'store' | 'wallClock'
   >
   readonly author: BaseAuthor
   readonly clock: Clock
@@ -66,13 +67,13 @@ export class Archiver {
   #archive: Archive | undefined
   /** The end of the changes stored at the target. Undefined until the target has responded. */
   #position: FeedPosition | undefined
-  /** The wall-clock time when nothing was last pending, or when the archiver started. */
+  /** The monotonic time when nothing was last pending, or when the archiver started. */
   #caughtUpAt: number
   /**
    * Set while the newest changes are not known to be reachable from any base: the last restorable revision, and when
    * this started.
    */
-  #broken: { readonly revision: number; readonly sinceMs: number } | undefined
+  #broken: { readonly revision: number; readonly since: number } | undefined
   /** Changes up to this revision were skipped, so only a new base can cover them. */
   #skippedTo = 0
   /** The number of lost events and segments that no base covers yet. */
@@ -94,7 +95,7 @@ export class Archiver {
     this.#settings = settings
     this.#journal = journal
     this.#deps = deps
-    this.#caughtUpAt = this.#now
+    this.#caughtUpAt = deps.clock.now()
     const { lagMs } = settings
     const onRunEnd = (): void => this.#logHealth()
     // The other half of the allowed lag is reserved for the upload.
@@ -125,10 +126,10 @@ export class Archiver {
   }
 
   get progress(): Omit<ArchiveStatus, keyof ArchiveSettings> {
-    const sinceMs = Math.min(this.#broken?.sinceMs ?? Infinity, this.#pendingSinceMs)
+    const since = Math.min(this.#broken?.since ?? Infinity, this.#pendingSince)
     return {
       revision: this.#broken?.revision ?? this.neededRevision,
-      behindMs: sinceMs === Infinity ? 0 : Math.max(1, this.#now - sinceMs),
+      behindMs: since === Infinity ? 0 : Math.max(1, Math.round(this.#deps.clock.now() - since)),
       baseAtMs: this.#baseAtMs,
       error: this.#changes.error || this.#maintenance.error,
       warning: this.#warning,
@@ -136,12 +137,16 @@ export class Archiver {
     }
   }
 
-  /** The time of the oldest unwritten change, or Infinity if there is none. */
-  get #pendingSinceMs(): number {
+  /** The monotonic time of the oldest unwritten change, or Infinity if there is none. */
+  get #pendingSince(): number {
     if (this.#position === undefined) return this.#caughtUpAt
     if (this.#losses === 0 && new Feed(this.#journal, this.#position).isAtEnd(this.#deps.replica.machine))
       return Infinity
-    return this.#journal.noteOf(this.#position.revision + 1)?.timeMs ?? this.#caughtUpAt
+    const { clock, replica } = this.#deps
+    const { state, nowMs } = replica.wallClock.bounds()
+    const { timeMs = Infinity } = this.#journal.noteOf(this.#position.revision + 1) ?? {}
+    // Across a jump, a difference between times of day could hide any lag.
+    return state === 'jumped' || timeMs > nowMs ? this.#caughtUpAt : clock.now() - (nowMs - timeMs)
   }
 
   /** True if retrying the write would not help right now. */
@@ -168,7 +173,7 @@ export class Archiver {
     // A write that failed may have been stored, so ask the target before skipping anything.
     if (this.#position === undefined || (this.#changes.error !== '' && !this.#isComplete(this.#position)))
       await this.#resume(this.#archive)
-    const startedAt = this.#now
+    const startedAt = this.#deps.clock.now()
     const { revision, archiveAndStandby } = this.#deps.replica.machine
     let outcome
     do outcome = await this.#writeSegment(this.#archive, revision)
@@ -257,7 +262,7 @@ export class Archiver {
 
   #skipToPresent(): void {
     const { revision, applied, archiveAndStandby } = this.#deps.replica.machine
-    this.#broken ??= { revision: this.neededRevision, sinceMs: this.#caughtUpAt }
+    this.#broken ??= { revision: this.neededRevision, since: this.#caughtUpAt }
     this.#position = { revision, sequence: archiveAndStandby.events.count, index: applied.index }
     this.#skippedTo = revision
     void this.#maintenance.run()
@@ -333,8 +338,11 @@ export class Archiver {
       this.#baseRevision = snapshot.meta.revision
       // A standby may have started copying in the meantime.
       if (isCopying(snapshot.meta.archiveAndStandby)) return await snapshot.close()
-      await storeBase(archive, snapshot, author, this.#now, stateBytes, this.#signal)
       const { revision, position, archiveAndStandby } = snapshot.meta
+      // Only their times tell which of two bases with the same revision is newer.
+      const twin = catalog.bases.findLast((base) => base.revision === revision)
+      const timeMs = Math.max(this.#now, (twin?.timeMs ?? 0) + 1)
+      await storeBase(archive, snapshot, author, timeMs, stateBytes, this.#signal)
       if (this.neededRevision <= revision && !this.#isComplete(this.#position!))
         this.#position = { revision, sequence: archiveAndStandby.events.count, index: position.index }
       this.#losses -= losses
@@ -352,7 +360,8 @@ export class Archiver {
       }
       throw error
     } finally {
-      await prune(archive, this.#now, keepMs)
+      if (await prune(archive, replica.wallClock.bounds(keepMs), replica.machine.clusterTimeMs, keepMs))
+        logger.info('keeping expired restore points until the clock has proved steady')
     }
   }
 
@@ -375,13 +384,13 @@ export class Archiver {
 
   /** Compares the catalog with what had been written before it was listed. */
   #reconcile(catalog: Catalog, written: number): void {
-    const { logger, replica } = this.#deps
+    const { clock, logger, replica } = this.#deps
     const spans = spansOf(catalog)
     const reach = spans.at(-1)?.last ?? -1
     if (reach < 0 && this.#baseAtMs > 0)
       logger.error('the archive was emptied or its directory is not mounted; starting over with a new base')
-    const sinceMs = this.#broken?.sinceMs ?? this.#now
-    this.#broken = reach >= written ? undefined : { revision: Math.max(0, reach), sinceMs }
+    const since = this.#broken?.since ?? clock.now()
+    this.#broken = reach >= written ? undefined : { revision: Math.max(0, reach), since }
     this.#baseAtMs = catalog.bases.at(-1)?.timeMs ?? 0
     this.#baseRevision = catalog.bases.at(-1)?.revision ?? 0
     const gap = spans
