@@ -128,7 +128,7 @@ export const KV_METHODS = withPaths({
   LeaseTimeToLive: leaseRead(false),
   ChangeRights: {
     ...WRITES.ChangeRights,
-    execute(request, { callers, clock, replica, store }) {
+    execute(request, { callers, replica, store }) {
       const { body, bytes, caller, user } = request
       // A forwarded write no longer shows whether its caller was on a node's machine, which SetLimit checks.
       if (body.operation.type === 'rights' && isLimitAction(body.operation.action))
@@ -136,7 +136,7 @@ export const KV_METHODS = withPaths({
           refusal('PERMISSION_DENIED', 'use Cluster.SetLimit to change quotas and rate limits'),
         )
       if (body.operation.type === 'rights' && concernsTokens(body.operation)) {
-        const change = loggedTokenChange(body.operation, request, replica, clock)
+        const change = loggedTokenChange(body.operation, request, replica)
         if ('code' in change) return request.fail(change)
         return store.write({ ...body, operation: { type: 'rights', ...change } }, request)
       }

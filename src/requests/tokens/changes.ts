@@ -1,4 +1,3 @@
-import { type Clock, timeOfDay } from '../../common/clock.ts'
 import type { AccessControl } from '../../kv/access/access-control.ts'
 import { type CallerIdentity, nameOf } from '../../kv/access/identity.ts'
 import { ADMIN_ONLY, ANY_USER } from '../../kv/access/permissions.ts'
@@ -19,6 +18,7 @@ import {
   parseToken,
 } from '../../wire/access/token.ts'
 import type { Request } from '../request.ts'
+import { timeOfChange } from './change-time.ts'
 
 /** A revocation outlasts its token by this much, for slow clocks and for the tokens issued with a renewable one. */
 const MARGIN_MS = 24 * 3600_000
@@ -31,8 +31,7 @@ export function concernsTokens({ action, token, tokens }: AccessChange): boolean
 export function loggedTokenChange(
   { action, token = '', tokens }: AccessChange,
   { caller, user }: Pick<Request, 'caller' | 'user'>,
-  replica: Pick<Replica, 'leaderHint' | 'machine' | 'status'>,
-  clock: Clock,
+  replica: Pick<Replica, 'leaderHint' | 'machine' | 'status' | 'wallClock'>,
 ): AccessChange | ErrorDetail {
   const { machine, status } = replica
   if (status.role !== 'leader') return notLeader(status, () => replica.leaderHint()?.clientAddress ?? '')
@@ -41,10 +40,11 @@ export function loggedTokenChange(
   const { accessControl } = machine
   const denied = accessControl.refusalOf(user, action === 'revokeToken' ? ANY_USER : ADMIN_ONLY)
   if (denied !== undefined) return denied
-  const atMs = Math.floor(timeOfDay(clock))
+  const bounds = replica.wallClock.bounds()
+  const atMs = timeOfChange(action, machine, bounds)
   switch (action) {
     case 'revokeToken':
-      return revocationOf(token, user, accessControl, atMs)
+      return revocationOf(token, user, accessControl, atMs, Math.floor(bounds.nowMs))
     case 'withdrawTokenKey':
       // An unknown id stays out of the log, because it may be a token that was passed by mistake.
       return { ...NO_CHANGE, action, tokens: { atMs, keyId: accessControl.tokenKey(token)?.id } }
@@ -63,6 +63,7 @@ function revocationOf(
   caller: CallerIdentity,
   accessControl: AccessControl,
   atMs: number,
+  nowMs: number,
 ): AccessChange | ErrorDetail {
   const token = parseToken(text)
   if (token === undefined)
@@ -75,11 +76,14 @@ function revocationOf(
   if (!isGenuine)
     return invalid('this cluster does not accept the token: check that it is complete, and from this cluster')
   // Such a token may share its id with one that lives longer.
-  const endMs = token.ids.length >= MAX_TOKEN_IDS ? atMs + MAX_TOKEN_TTL_MS : token.expiresAtMs
+  const sharedMs = token.ids.length >= MAX_TOKEN_IDS ? nowMs + MAX_TOKEN_TTL_MS : nowMs
+  // A signed expiry holds whatever this clock says. Anyone with the password hash can choose one of the old kind.
+  const oldUntilMs = Math.max(accessControl.table.tokens?.oldUntilMs ?? 0, nowMs + MAX_TOKEN_TTL_MS)
+  const endMs = Math.min(token.expiresAtMs, isOldKind(token) ? oldUntilMs : Infinity)
   const revocation = {
     id: token.ids[0]!,
     account: accessControl.refusalOf(caller, ADMIN_ONLY) === undefined ? '' : idOf(nameOf(caller)!),
-    keepUntilMs: Math.min(Math.max(endMs, atMs), atMs + MAX_TOKEN_TTL_MS) + MARGIN_MS,
+    keepUntilMs: Math.max(endMs, sharedMs) + MARGIN_MS,
     lease: (password.length > 0 ? leaseOf(token, password) : undefined) ?? 0n,
   }
   return { ...NO_CHANGE, action: 'revokeToken', user: token.name, tokens: { atMs, revocation } }

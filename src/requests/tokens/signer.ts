@@ -1,5 +1,5 @@
 import type { Logger } from 'pino'
-import { type Clock, sleep, timeOfDay, waitAtMost } from '../../common/clock.ts'
+import { type Clock, sleep, waitAtMost } from '../../common/clock.ts'
 import { ROOT } from '../../kv/access/access-control.ts'
 import { isExpiryDue } from '../../kv/access/tokens.ts'
 import { Level } from '../../kv/feature-level.ts'
@@ -23,6 +23,7 @@ import {
 } from '../../wire/access/token.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 import type { PeerChannels } from '../peer-channels.ts'
+import { timeOfChange } from './change-time.ts'
 
 /** A login waits this long for the node's key to be registered, which may take an election. */
 const WAIT_MS = 5000
@@ -99,17 +100,23 @@ export class TokenSigner {
     const { accessControl, featureLevel } = replica.machine
     if (featureLevel < Level.SignedTokens) return
     if (accessControl.hasPasswords && !this.#hasActiveKey()) this.#startRegistration()
-    if (accessControl.table.tokens !== undefined && replica.status.role === 'leader')
-      clock.soon(() => this.#retireKeys())
+    if (accessControl.table.tokens === undefined) return
+    replica.wallClock.sample()
+    if (replica.status.role === 'leader') clock.soon(() => this.#retireKeys())
   }
 
   #retireKeys(): void {
-    const { clock, members, replica } = this.#deps
+    const { members, replica } = this.#deps
     const tokens = replica.accessControl.table.tokens!
     for (const { id, node, retiredAtMs } of tokens.keys)
       if (retiredAtMs === 0 && !members.ids.includes(node))
         void this.#request('retireTokenKey', { keyId: id })
-    if (isExpiryDue(tokens, timeOfDay(clock))) void this.#request('expireTokenKeys', {})
+    if (isExpiryDue(tokens, this.#timeOf('expireTokenKeys'))) void this.#request('expireTokenKeys', {})
+  }
+
+  #timeOf(action: string): number {
+    const { machine, wallClock } = this.#deps.replica
+    return timeOfChange(action, machine, wallClock.bounds())
   }
 
   #hasActiveKey(): boolean {
@@ -157,9 +164,9 @@ export class TokenSigner {
 
   /** Ignores failures: a change is requested again for as long as the state lacks it. */
   async #request(action: string, details: Omit<TokenChange, 'atMs'>): Promise<void> {
-    const { channels, clock, members, replica } = this.#deps
+    const { channels, members, replica } = this.#deps
     const { leader = members.self } = replica.status
-    const change = { ...NO_CHANGE, action, tokens: { ...details, atMs: Math.floor(timeOfDay(clock)) } }
+    const change = { ...NO_CHANGE, action, tokens: { ...details, atMs: this.#timeOf(action) } }
     if (leader === members.self || replica.isStopping) {
       const command = commandOf(NO_SESSION, { type: 'rights', ...change })
       await new Promise((resolve) =>
