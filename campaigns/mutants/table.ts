@@ -1,4 +1,5 @@
 import { ADDRESSES } from './table/addresses.ts'
+import { CLOCKS } from './table/clocks.ts'
 import { COUNTERS } from './table/counters.ts'
 import { DURABILITY } from './table/durability.ts'
 import { ELECTIONS } from './table/elections.ts'
@@ -48,6 +49,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...MEMORY,
   ...COMPACTION,
   ...TIMES,
+  ...CLOCKS,
   ...TRANSACTIONS,
   ...COUNTERS,
   ...LEASES,

@@ -80,9 +80,10 @@
 // - Standbys, archives and restores keep the original times of revisions.
 // - Within a lineage, revisions never go back, lease and session ids never repeat, and a client never writes to a
 //   cluster that does not continue its previous one.
+// - A wall clock that is wrong for a few seconds costs no restore point and stops neither bases nor retention. A restore
+//   by time finds the right revision, or warns. A fifth of the seeds end with such jumps (recovery/clock-jumps.ts).
 //
-// This mode does not simulate S3, compression, age, etcd's protocol, restores by time or differing
-// wall clocks.
+// This mode does not simulate S3, compression, age or etcd's protocol.
 import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { defaultJobs, runAll } from './jobs.ts'

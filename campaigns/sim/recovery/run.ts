@@ -2,6 +2,7 @@ import { outsidePromises, runMicrotasks } from '../engine/microtasks.ts'
 import type { RunResult } from '../run.ts'
 import type { TraceLine } from '../trace.ts'
 import type { Cluster } from './cluster.ts'
+import { ClockJumps } from './clock-jumps.ts'
 import { isVoter } from './machines.ts'
 import { Operator } from './operator.ts'
 import type { RecoveryPlan } from './plan.ts'
@@ -60,6 +61,8 @@ export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => voi
       world.broken('liveness', "the operator's last action did not finish")
     if (!stage.until(world.events.now + 2 * RECOVERY_MS, startTask(expectCatchUp(world, operator))))
       world.broken('liveness', 'the final checks did not finish')
+    if (!stage.until(world.events.now + 3 * RECOVERY_MS, startTask(new ClockJumps(world).run())))
+      world.broken('liveness', 'the clock jumps did not finish')
     return resultOf(stage, world, performance.now() - startedAt)
   })
 }

@@ -252,7 +252,10 @@ export class ArchiveChecks {
 
   async #timelineOf(dir: string): Promise<Timeline | undefined> {
     const archive = this.#world.target.archive(dir)
-    return (await archive.catalog()).bases.length === 0 ? undefined : Timeline.of(archive, String)
+    const { epochMs, now } = this.#world.events
+    return (await archive.catalog()).bases.length === 0
+      ? undefined
+      : Timeline.of(archive, String, epochMs + now)
   }
 }
 
