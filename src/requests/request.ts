@@ -13,7 +13,6 @@ import type { MethodName } from './request-meter.ts'
 import type { CallClass } from './admission.ts'
 import type { ClientRequest } from '../wire/exchange/frames.ts'
 import type { CallerIdentity } from '../kv/access/identity.ts'
-import type { Clock } from '../common/clock.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { WriteTag } from '../wire/log/write-tag.ts'
 
@@ -47,8 +46,7 @@ export interface Method<Body, Result> {
     node: {
       store: Store
       callers: Pick<Callers, 'hasToken'>
-      replica: Pick<Replica, 'leaderHint' | 'machine' | 'status'>
-      clock: Clock
+      replica: Pick<Replica, 'leaderHint' | 'machine' | 'status' | 'wallClock'>
     },
   ): Promise<void> | void
   /**

@@ -53,7 +53,6 @@ export class Router implements Completion {
       store: deps.replica.store,
       callers: deps.callers,
       replica: deps.replica,
-      clock: deps.clock,
     }
     this.#resender = new Resender(deps, {
       attempt: (request) => this.#attempt(request),

@@ -18,7 +18,11 @@ export const CLOCKS: readonly Mutant[] = [
   mutant(
     'ahead-deletes-restore-points',
     'A clock that is a year ahead for a few seconds deletes the restore points',
-    ['src/backup/archive/retention.ts', `Math.max(earliestMs, isMature`, `Math.max(nowMs, isMature`],
+    [
+      'src/backup/archive/retention.ts',
+      `Math.max(earliestMs, isMature`,
+      `Math.max(earliestMs, nowMs, isMature`,
+    ],
     recovery(),
   ),
   mutant(
@@ -42,7 +46,11 @@ export const CLOCKS: readonly Mutant[] = [
   mutant(
     'behind-hides-lag',
     'An archive that hangs looks healthy after the clock was set back',
-    ['src/backup/archive/writer/archiver.ts', `state === 'jumped' || timeMs > nowMs`, `timeMs === Infinity`],
+    [
+      'src/backup/archive/writer/archiver.ts',
+      `state === 'jumped' || timeMs > nowMs`,
+      `state === undefined || timeMs === Infinity`,
+    ],
     ARCHIVER,
   ),
   mutant(

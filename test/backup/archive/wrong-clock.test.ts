@@ -102,7 +102,7 @@ describe('an archive whose clock is wrong for a few seconds', () => {
   it('reports its lag after the clock was set back', async () => {
     await using node = await start()
     node.hang()
-    await node.work(0)
+    await node.work()
     node.setClock(-HOUR_MS)
     await node.work()
     assert.ok(node.isFailing())
