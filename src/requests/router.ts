@@ -20,7 +20,7 @@ export interface RouterDeps extends ForwarderDeps, OutcomeTrackerDeps, ResenderD
   readonly replica: ForwarderDeps['replica'] &
     OutcomeTrackerDeps['replica'] &
     ResenderDeps['replica'] &
-    Pick<Replica, 'machine' | 'store'>
+    Pick<Replica, 'machine' | 'wallClock' | 'store'>
   readonly channels: ForwarderDeps['channels'] & OutcomeTrackerDeps['channels']
   readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
   readonly observer: RequestListener

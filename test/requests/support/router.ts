@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { pino } from 'pino'
+import { ClockWitness } from '../../../src/common/clock-witness.ts'
 import { type Clock, systemClock } from '../../../src/common/clock.ts'
 import type { LeaderHint } from '../../../src/common/errors.ts'
 import { SlowLog } from '../../../src/telemetry/slow-log.ts'
@@ -62,6 +63,7 @@ export function hostOf(
   const { channels = { to: () => assert.fail('there is no other node') } } = deps
   const replica = {
     store: deps.store as Store,
+    wallClock: new ClockWitness(clock),
     isLagging: deps.isLagging ?? false,
     isStale: false,
     isStopping: deps.isStopping ?? false,
