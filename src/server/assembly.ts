@@ -28,9 +28,6 @@ import { issuerKeysOfPeers } from '../api/balsa/issuer-methods.ts'
 import { TokenSigner } from '../requests/tokens/signer.ts'
 import { bufferBytes } from '../config/memory-buffers.ts'
 
-/** A node's settings, with the login that `balsa serve` takes from its environment. */
-export type NodeSettings = NodeConfig & { readonly joinCaller?: JoinCaller | undefined }
-
 /** Everything that a node takes from its machine, besides its disk. A simulation provides its own. */
 export interface Environment
   extends
@@ -48,6 +45,8 @@ export interface Environment
   readonly openChannel: (address: string) => PeerChannel
   /** Default: HTTP, and real signatures. */
   readonly issuerIo?: Pick<ExternalTokensDeps, 'fetchKeySet' | 'findSigner'> | undefined
+  /** The login with which the node would join again. */
+  readonly joinCaller?: JoinCaller | undefined
   readonly instruments?: Instruments
 }
 
@@ -99,7 +98,7 @@ export interface AssembledNode extends Apis, ConnectedReplica, RequestPath {
 }
 
 /** Builds a node from its loaded disk, a clock and a network. Servers, simulations and the call counter all use this. */
-export function assembleNode(config: NodeSettings, loaded: LoadedReplica, env: Environment): AssembledNode {
+export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Environment): AssembledNode {
   const { clusterId, clusterName } = loaded.directory.identity
   const core = wireReplica(config, loaded, env)
   const requests = wireRequests(config, core, wireExternalTokens(loaded, core, env), env)
@@ -122,7 +121,7 @@ export function assembleNode(config: NodeSettings, loaded: LoadedReplica, env: E
   const all: readonly Feature[] = Object.values(features)
   const status = (): FeatureStatus =>
     Object.assign({}, ...all.map((each) => each.status?.())) as FeatureStatus
-  const caller = config.selfRepair ? config.joinCaller : undefined
+  const caller = config.selfRepair ? env.joinCaller : undefined
   const repairLogin = caller && new RepairLogin({ caller, callers, replica })
   const conditions = (): NodeCondition[] => {
     const [view, { alarm, archive, follow, quotas }] = [replica.view(), status()]

@@ -24,6 +24,7 @@ const OPTIONS: Readonly<Record<keyof EmbeddedNodeOptions, true>> = {
   buildCommit: true,
   login: true,
   join: true,
+  joinCaller: true,
   traces: true,
   controlNode: true,
   featureLevel: true,

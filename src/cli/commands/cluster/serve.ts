@@ -15,9 +15,8 @@ import { describeInvisible } from '../../../config/spelling.ts'
 import { flagOf, SETTING_KEYS, SETTINGS } from '../../../config/settings.ts'
 import { environmentName } from '../../../config/variables.ts'
 import { parseJson } from '../../../common/json.ts'
-import type { NodeSettings } from '../../../server/assembly.ts'
 import type { Joiner } from '../../../server/joiner.ts'
-import type { RunningNode } from '../../../server/node.ts'
+import type { NodeOptions, RunningNode } from '../../../server/node.ts'
 import { openJoiner } from '../../../server/open-joiner.ts'
 import { IDENTITY_FILE } from '../../../storage/identity.ts'
 import { TextError } from '../../../common/text.ts'
@@ -107,8 +106,15 @@ async function serve(
   const logger = pino({ level: config.logLevel, base: { node: config.id }, hooks }, context.stdout)
   for (const warning of warnings) logger.warn(warning)
   const joining = config.join === undefined ? undefined : await openJoiner(config, loginOf(env), logger)
-  const settings: NodeSettings = { ...config, joinCaller: joining?.caller }
-  const run = { config: settings, context, logger, stop, withParent, joiner: joining?.joiner }
+  const run = {
+    config,
+    context,
+    logger,
+    stop,
+    withParent,
+    joiner: joining?.joiner,
+    joinCaller: joining?.caller,
+  }
   try {
     for (;;) {
       const outcome = await runNode(run)
@@ -135,6 +141,7 @@ interface NodeRun {
   readonly stop: StopSignal
   readonly withParent: boolean | undefined
   readonly joiner: Joiner | undefined
+  readonly joinCaller: NodeOptions['joinCaller']
 }
 
 /** Starts the node, and resolves to the reason why it no longer runs. */
@@ -150,6 +157,7 @@ async function runNode(
       buildCommit: context.buildCommit,
       traces: true,
       join: joiner?.findCluster,
+      joinCaller: run.joinCaller,
       controlNode: run.withParent ? nodeControlFromEnv(context.env) : undefined,
     })
     started.catch(() => {}) // reported below, unless the process exits first
