@@ -26,7 +26,7 @@ const DURABILITY = [...ON_DISK, 'src/replica/driver.ts', 'src/replica/writes/']
 const HEALTH = ['src/health/', 'src/replica/health/']
 const MEMBERSHIP = ['src/replica/membership/', 'src/replica/peers/', 'src/server/**/*join*']
 const LEASES = ['src/kv/leases.ts', 'src/replica/leases/', 'src/client/leases/', 'src/client/locks/']
-const RECOVERY = ['src/backup/', 'src/standby/']
+const RECOVERY = ['src/backup/', 'src/standby/', 'src/common/clock-witness.ts', 'src/common/time-order.ts']
 const RECOVERY_COMMANDS = ['src/cli/backup/', 'src/cli/commands/backup/']
 const SCHEDULING = [
   'src/common/scheduler.ts',
@@ -82,7 +82,7 @@ export const PATHS = {
     'src/kv/history/',
   ],
   'sim-leases': ['campaigns/sim/', ...LEASES],
-  'sim-recovery': ['campaigns/sim/', ...RECOVERY, 'src/kv/', 'src/storage/recovery/'],
+  'sim-recovery': ['campaigns/sim/', ...RECOVERY, 'src/kv/', 'src/storage/recovery/', 'src/replica/peers/'],
   'sim-lagging-leader': ['campaigns/sim/', ...RECOVERY, 'src/replica/while-leader.ts'],
   spec: ['campaigns/spec/', 'spec/', 'src/raft/', 'src/replica/driver.ts', 'src/replica/writes/'],
   'long-clusters': [
