@@ -17,7 +17,7 @@ function unpacked(release: string, name: string): string {
 for (const release of RECORDED_RELEASES.filter((each) => hasRecording(each, 'joined.json'))) {
   describe(`the grown cluster of release ${release}`, () => {
     it('knows at which index a node joined', async () => {
-      const { joined, joinedIndex } = await inspectIdentity(new NodeDisk(unpacked(release, 'joined')))
+      const { joined, joinedIndex } = await inspectIdentity(await NodeDisk.open(unpacked(release, 'joined')))
       assert.deepEqual(joined?.voters, ['n1'])
       assert.equal(typeof joinedIndex, 'number')
     })

@@ -117,7 +117,7 @@ export const RECOVERY: readonly Mutant[] = [
       {
         file: 'src/backup/archive/retention.ts',
         find: `await archive.verifyBase(kept)`,
-        replace: `if (!isEncrypted(kept)) await archive.verifyBase(kept)`,
+        replace: `if (!kept.name.endsWith('.enc')) await archive.verifyBase(kept)`,
       },
     ],
     caughtBy: tests('backup/archive/encryption'),
