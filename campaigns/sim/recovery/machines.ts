@@ -3,6 +3,7 @@ import type { NodeConfig } from '../../../src/config/config.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { type MemberAction, memberChange } from '../../../src/wire/admin/members.ts'
 import { clientAddress, peerAddress } from '../engine/addresses.ts'
+import { healthyDisk, SimulatedDisk } from '../engine/disk.ts'
 import type { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
 import { DEFAULT_SETUP, SimulatedNode } from '../node.ts'
@@ -19,6 +20,10 @@ const DISPLACEMENT_MS = 12_000
 
 /** How long clients try a partly restored cluster before the operator notices, in milliseconds. */
 const PARTIAL_RESTORE_MS = 3000
+
+const UNWATCHED = Object.freeze({ written(): void {}, traced(): void {}, crashed(): void {} })
+
+export type Restore = (machine: Pick<RecoveryNode, 'disk' | 'id'>) => Promise<unknown>
 
 /**
  * The operator's work on single machines, as the manual describes it. It gives clusters their histories: grown from one
@@ -62,10 +67,7 @@ export class Machines {
   }
 
   /** Restores the nodes of a cluster, but sometimes misses some. Returns those, which `finishRestore` starts. */
-  async restore(
-    cluster: Cluster,
-    restore: (node: RecoveryNode) => Promise<unknown>,
-  ): Promise<RecoveryNode[]> {
+  async restore(cluster: Cluster, restore: Restore): Promise<RecoveryNode[]> {
     const count = this.#chance(0.7) ? Math.min(cluster.ids.length - 1, this.#rng.pick([1, 2, 2])) : 0
     const missed = this.#rng.shuffled(cluster.nodes).slice(0, count)
     for (const node of cluster.nodes) {
@@ -76,11 +78,7 @@ export class Machines {
   }
 
   /** No client may see the cluster without its data. If it waits, the operator restores the other nodes too. */
-  async finishRestore(
-    cluster: Cluster,
-    missed: readonly RecoveryNode[],
-    restore: (node: RecoveryNode) => Promise<unknown>,
-  ): Promise<void> {
+  async finishRestore(cluster: Cluster, missed: readonly RecoveryNode[], restore: Restore): Promise<void> {
     if (missed.length === 0) return
     this.#record(`restore all but ${missed.length}`, cluster)
     await this.#until(cluster, () => cluster.step !== undefined)
@@ -94,7 +92,13 @@ export class Machines {
     }
     if (2 * missed.length < cluster.ids.length) return
     for (const node of missed) node.switchOff()
-    for (const node of missed) await restore(node.wipe())
+    for (const node of missed) {
+      // The faults of a running cluster would also hit the restore, so it writes to a spare disk.
+      const disk = new SimulatedDisk(events, this.#rng, healthyDisk(1, 1), UNWATCHED)
+      await restore({ id: node.id, disk })
+      node.wipe()
+      node.disk.restore(disk.image())
+    }
     for (const node of missed) node.switchOn()
   }
 

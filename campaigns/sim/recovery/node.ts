@@ -75,10 +75,9 @@ export class RecoveryNode extends SimulatedNode {
   }
 
   /** Gives the stopped node an empty disk. Unlike `swapDisk`, this needs no checker of Raft's invariants. */
-  wipe(): this {
+  wipe(): void {
     this.#pages.length = 0
     this.disk.restore(EMPTY_IMAGE)
-    return this
   }
 
   protected override storesOf(process: Process): Pick<Environment, 'archiveIo' | 'openSource'> {

@@ -14,8 +14,8 @@ import type { KeyChange } from './checks/encryption.ts'
 import { isStopped } from './checks/standbys.ts'
 import { Cluster } from './cluster.ts'
 import { pastStateOf, stateOf } from './history.ts'
-import { Machines } from './machines.ts'
-import type { RecoveryNode, Services } from './node.ts'
+import { Machines, type Restore } from './machines.ts'
+import type { Services } from './node.ts'
 import { SITES } from './settings.ts'
 import { LOCATION, NO_COMPRESSION } from './target.ts'
 import type { Step, ClusterView } from './views.ts'
@@ -250,7 +250,7 @@ export class Operator {
     const hasRoot = origin.cluster.history.at(revision).every(({ rights }) => rights.includes(`${ROOT}(`))
     const rootPassword = hasRoot && cluster.ids.length === 1 ? this.#pickPassword(cluster) : undefined
     this.#inherit(cluster, origin.cluster, revision, origin.reached)
-    const restore = ({ id, disk }: RecoveryNode): Promise<unknown> =>
+    const restore: Restore = ({ id, disk }) =>
       restoreBackup({
         ...origin.read(),
         clock: this.process.clock,
