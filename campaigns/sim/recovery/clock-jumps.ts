@@ -92,7 +92,8 @@ export class ClockJumps {
   /** A moment within the retention period must be restorable, and its time must lead to it or come with a warning. */
   async #check(atMs: number): Promise<void> {
     const earliest = this.#seen.findLast((each) => each.atMs <= atMs - SLACK_MS)?.revision
-    const latest = this.#seen.find((each) => each.atMs >= atMs)?.revision
+    // Recorded times are rounded down, so a time includes its whole millisecond.
+    const latest = this.#seen.find((each) => each.atMs >= atMs + 1)?.revision
     if (earliest === undefined || latest === undefined) return
     const timeline = await this.#timeline()
     const oldest = timeline.catalog.bases[0]!.revision
