@@ -34,7 +34,7 @@ describe('membership changes', () => {
     await cluster.converged()
   })
 
-  it('explains how to replace a founder while a later member leads', async () => {
+  it('replaces a founder while a later member leads', async () => {
     await using cluster = await TestCluster.start()
     const client = cluster.client()
     const [founder, , victim] = cluster.nodes
@@ -48,13 +48,6 @@ describe('membership changes', () => {
     await rm(victim!.dataDir, { recursive: true })
     victim!.start()
     const replace = () => client.changeMembers([{ action: 'replace', id: victim!.id }])
-    await cluster.until('the advice', () =>
-      replace().then(
-        () => undefined,
-        ({ message }: Error) => /lacks the leader n4, run `balsa transfer-leader`/.test(message) || undefined,
-      ),
-    )
-    await client.transferLeader(founder!.id)
     await cluster.until('the replacement', () => replace().catch(() => undefined))
     await cluster.converged()
   })

@@ -33,7 +33,7 @@ describe('a cluster that has permanently lost its majority', () => {
     for (const node of [returning!, survivor!])
       await cluster.until(
         `${node.id} to refuse the other`,
-        () => /n1 belongs to cluster .*n3 belongs to cluster .*new cluster/.test(node.log) || undefined,
+        () => /n1 belongs to cluster .*n3 belongs to cluster .* with --join/.test(node.log) || undefined,
       )
   })
 })
