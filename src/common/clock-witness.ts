@@ -6,7 +6,7 @@ export const PROBATION_MS = 3_600_000
 /** A smaller difference between two readings is drift, or a pause between reading the two clocks. */
 const JUMP_MS = 1000
 
-/** What the recent readings of a wall clock say about the time, in Unix milliseconds. */
+/** The time according to the recent readings of a wall clock, in Unix milliseconds. */
 export interface TimeBounds {
   /** `new`: the clock has not been watched for the whole probation. `jumped`: it has jumped within it. */
   readonly state: 'new' | 'jumped' | 'steady'

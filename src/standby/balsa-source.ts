@@ -2,7 +2,7 @@ import { type BalsaClient, clusterOf, depsOf } from '../client/client.ts'
 import type { Entry } from '../client/calls/results.ts'
 import type { Watch } from '../client/watches/watch.ts'
 import type { Clock } from '../common/clock.ts'
-import { UnavailableError } from '../common/errors.ts'
+import { type RestoredError, UnavailableError } from '../common/errors.ts'
 import { MAX_REQUEST_ITEMS } from '../wire/keys/reads.ts'
 import {
   EMPTY_RECORD,
@@ -28,6 +28,8 @@ export class BalsaSource implements Source {
   readonly #range: { readonly prefix: Uint8Array }
   readonly #clock: Clock
   readonly #bufferBytes: number
+  /** Set once the client has moved to a successor, which dates the revisions that it lacks by its own start. */
+  #restored: RestoredError | undefined
 
   /** Takes ownership of the client: `close` closes it. */
   constructor(
@@ -42,6 +44,13 @@ export class BalsaSource implements Source {
     this.#client = client
     this.#range = { prefix }
     this.#clock = clock
+    depsOf(client).cluster.onRestored((reason) => (this.#restored = reason))
+  }
+
+  /** Throws if a response may come from a successor of the cluster that the standby has verified. */
+  #verified<Response>(response: Response): Response {
+    if (this.#restored !== undefined) throw this.#restored
+    return response
   }
 
   async head(): Promise<Head> {
@@ -53,7 +62,7 @@ export class BalsaSource implements Source {
 
   async *entries(revision: number): AsyncIterable<KeyEntry> {
     const options = { revision, ...growingPages(this.#clock, undefined, this.#bufferBytes / BUFFERED_PAGES) }
-    for await (const entry of this.#client.scan(this.#range, options)) yield keyEntryOf(entry)
+    for await (const entry of this.#client.scan(this.#range, options)) yield keyEntryOf(this.#verified(entry))
   }
 
   async *changesAfter(after: number): AsyncIterable<readonly RevisionRecord[]> {
@@ -75,11 +84,12 @@ export class BalsaSource implements Source {
       const leases = await this.#client.leases({ ids: ids.slice(i, i + MAX_REQUEST_ITEMS).map(String) })
       for (const { id, ttlMs } of leases) found.push({ id: BigInt(id), ttlMs, isOwn: false })
     }
-    return found
+    return this.#verified(found)
   }
 
   async times(fromRevision: number): Promise<readonly TimeSpan[]> {
-    return (await queryTimes(depsOf(this.#client).requests, { revisions: [], fromRevision })).spans
+    const { spans } = await queryTimes(depsOf(this.#client).requests, { revisions: [], fromRevision })
+    return this.#verified(spans)
   }
 
   close(): Promise<void> {

@@ -19,6 +19,20 @@ function writes(count: number): RecordedWrite[] {
 }
 
 describe('the followers', () => {
+  it("start from nothing with a new disk, even if the old disk's reply is still queued", async () => {
+    const driven = await DriverFixture.leading(THREE)
+    const { driver, clock } = driven
+    const reply = { type: 'appendReply', from: 'n3', to: 'n1', term: driver.status.term } as const
+    driver.receive([{ ...reply, success: true, matchIndex: 1, conflictIndex: 0, conflictTerm: 0 }])
+    const contact = { incarnation: 8, peerAddress: 'n3:1', clientAddress: '' }
+    assert.equal(driver.reconfigure([{ type: 'learner', id: 'n3', contact }]), 2)
+    await clock.advance(3 * TICK_MS)
+    const commits = driven
+      .takeSent()
+      .flatMap((sent) => (sent.to === 'n3' && sent.type === 'heartbeat' ? [sent.leaderCommit] : []))
+    assert.deepEqual([...new Set(commits)], [0])
+  })
+
   it('are notified of a commit immediately when idle, and otherwise with the next entries', async () => {
     const driven = await DriverFixture.leading(THREE)
     const { term } = driven.driver.status

@@ -39,4 +39,42 @@ export const FOUNDERS: readonly Mutant[] = [
     ],
     caughtBy: recovery(),
   },
+  {
+    name: 'old-disk-reply-overtaken',
+    mistake:
+      "A member's replacement overtakes a queued reply of its old disk, which then counts for the new one",
+    edits: [
+      {
+        file: 'src/replica/driver.ts',
+        find: `for (const input of this.#inbox.splice(0)) this.#step(input)`,
+        replace: ``,
+      },
+    ],
+    caughtBy: tests('replica/driver'),
+  },
+  {
+    name: 'old-disk-counts-until-commit',
+    mistake: "A leader accepts replies from a member's old disk until its replacement is committed",
+    edits: [
+      {
+        file: 'src/replica/peers/peers.ts',
+        find: `return configured !== 0 && configured !== incarnation`,
+        replace: `return configured < 0 && configured !== incarnation`,
+      },
+    ],
+    caughtBy: tests('replica/peers/peers'),
+  },
+  {
+    name: 'standby-copies-from-successor',
+    mistake:
+      'A standby finishes its copy with the times of a cluster that was restored in the place of its source',
+    edits: [
+      {
+        file: 'src/standby/balsa-source.ts',
+        find: `return this.#verified(spans)`,
+        replace: `return spans`,
+      },
+    ],
+    caughtBy: tests('campaigns/sim/recovery.slow'),
+  },
 ]

@@ -52,7 +52,7 @@ const DISK_CACHE_MS = 5000
 /** How long a console request waits for the disk, in milliseconds. A node with a hung disk must still show up. */
 const DISK_WAIT_MS = 100
 
-/** How long a status waits for a password check, in milliseconds. A flood of logins may be ahead of it. */
+/** The timeout for a status's password check, in milliseconds. A flood of logins may be ahead of it. */
 const CONDITIONS_WAIT_MS = 500
 
 /** Returns two status readers: `exact` inspects every file on each call, and `quick` only periodically. */

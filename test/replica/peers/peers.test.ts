@@ -60,6 +60,31 @@ describe('peers', () => {
     assert.notEqual(await peers.admit(n2(7, starts(1, 2, 3))), undefined, 'the old disk does not come back')
   })
 
+  for (const [leader, delivered] of [
+    ['n1', 0],
+    ['n3', 2],
+  ] as const)
+    it(`whose replacement is not committed deliver ${delivered} of 2 late replies while ${leader} leads`, async () => {
+      const fixture = await Fixture.create()
+      const { clock, members, peers } = fixture
+      await clock.advance(ELECTION_MS)
+      assert.equal(await peers.admit(n2(7, starts(1))), undefined)
+      peers.connected(n2(7, starts(1)))
+      peers.leaderChanged(leader)
+      const contacts = new Map([['n2', { incarnation: 8, peerAddress: 'n2:1', clientAddress: '' }]])
+      let count = 0
+      // The first messages of a start wait until it is persisted.
+      peers.receive('n2', PROMISE, 1, () => count++)
+      assert.equal(count, 0)
+      members.changed([
+        { index: 0, configuration: members.configuration },
+        { index: 5, configuration: configurationOf(['n1', 'n3'], ['n2'], contacts) },
+      ])
+      peers.receive('n2', PROMISE, 1, () => count++)
+      await clock.settle()
+      assert.equal(count, delivered)
+    })
+
   it('that have their old disk back are not displaced by the new disk they used for a while', async () => {
     const fixture = await Fixture.create()
     const { clock, peers } = fixture

@@ -4,7 +4,7 @@ import { remedyOf } from '../../../health/conditions.ts'
 import { warn } from '../../mistakes.ts'
 import type { Call } from '../../with-client.ts'
 
-/** How long to wait for the nodes to apply the change, and the pause between attempts, in milliseconds. */
+/** The timeout for the nodes to apply the change, and the pause between attempts, in milliseconds. */
 const MAX_WAIT_MS = 2000
 const RETRY_MS = 50
 
