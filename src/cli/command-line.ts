@@ -20,10 +20,10 @@ export class PrefixOption extends Option {}
 const OPTION_PATTERN = /^(--?[A-Za-z][A-Za-z0-9-]*)(?:=.*)?$/s
 
 /** Options that print something instead of running the command. */
-const HELP_OPTION = /^(?:-[hV].*|--help|--version)$/
+export const HELP_OPTION = /^(?:-[hV].*|--help|--version)$/
 
 /** An option with its value, or an operand. */
-interface Token {
+export interface Token {
   /** The option's name, or undefined for an operand. */
   readonly flag: string | undefined
   readonly words: readonly string[]
@@ -95,7 +95,7 @@ function separateOperands(args: readonly string[], command: Command, program: Co
 }
 
 /** Splits a command line into options and operands. */
-function tokenize(args: readonly string[], options: readonly Option[]): Token[] {
+export function tokenize(args: readonly string[], options: readonly Option[]): Token[] {
   const tokens: Token[] = []
   for (let index = 0; index < args.length; index++) {
     const arg = args[index]!

@@ -5,7 +5,7 @@ import { closeSync, openSync, readdirSync, readFileSync, unlinkSync, writeSync }
 import { join } from 'node:path'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import type { Option } from 'commander'
-import { type CliContext, write } from './context.ts'
+import { type CliContext, writeLines } from './context.ts'
 import { durationOption } from './input/option-values.ts'
 import { Watchdog } from './job-watchdog.ts'
 import { type Launch, windowsProgram } from './launch.ts'
@@ -217,7 +217,7 @@ export class Job {
       if (remainingMs < -1000 && !hasWarned) {
         hasWarned = true
         const pids = running.join(', ')
-        await write(this.#context.stderr, `balsa: waiting for processes that cannot be killed: ${pids}\n`)
+        await writeLines(this.#context.stderr, `balsa: waiting for processes that cannot be killed: ${pids}`)
       }
       await new Promise<void>((resolve) => {
         this.#wake = resolve

@@ -1,8 +1,7 @@
 // Command lines that are valid, but rarely do what their author meant. Scripts may rely on them, so they still run.
 import type { Command } from 'commander'
-import { type CliContext, write } from './context.ts'
+import { type CliContext, writeLines } from './context.ts'
 import { UsageError } from './failure.ts'
-import { escapeField } from './output/escape.ts'
 
 /** Subcommands of other commands. */
 const VERBS: ReadonlySet<string> = new Set([
@@ -18,9 +17,13 @@ const VERBS: ReadonlySet<string> = new Set([
   'stop',
 ])
 
+export function isVerb(name: string): boolean {
+  return VERBS.has(name)
+}
+
 /** Unlike other notes, a warning is printed with `--json` too. */
 export function warn({ stderr }: CliContext, message: string): Promise<void> {
-  return write(stderr, `balsa: warning: ${escapeField(message, stderr)}\n`)
+  return writeLines(stderr, `balsa: warning: ${message}`)
 }
 
 /** Warns about each prefix on the command line that ends like a pattern. */
@@ -52,7 +55,7 @@ export async function checkName(
   meaning?: string,
   advice?: string,
 ): Promise<void> {
-  if (!VERBS.has(name)) return
+  if (!isVerb(name)) return
   const message = `"${name}" is not a subcommand here, but ${meaning ?? 'a path to write to'}. ${advice ?? `If you mean that, write ./${name}`}`
   if (meaning === undefined && context.stdin.isTTY === true && context.stderr.isTTY === true)
     throw new UsageError(message)

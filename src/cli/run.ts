@@ -1,10 +1,12 @@
 import { Command, CommanderError, Help } from 'commander'
 import { formatBuild } from './build.ts'
 import { commandNameIn, expandAliases, normalizeArgs, placeAfter } from './command-line.ts'
-import { write, type CliContext, type Invocation } from './context.ts'
+import { type CliContext, type Invocation, writeRaw } from './context.ts'
 import { examplesOf, fullNameOf } from './examples.ts'
 import { ExitCode, explain, formatFailure } from './failure.ts'
 import { addGlobalOptions } from './global-options.ts'
+import { warn } from './mistakes.ts'
+import { checkUserCommand } from './user-command.ts'
 
 export type AddCommand = (program: Command, invocation: Invocation) => void
 
@@ -40,12 +42,15 @@ export async function run(
     const load = Object.hasOwn(commands, name) ? commands[name] : undefined
     // Help and unknown command names need all commands loaded.
     await addCommands(program, invocation, load ? { [name]: load } : commands)
-    await program.parseAsync(normalizeArgs(args, program), { from: 'user' })
+    const checked = checkUserCommand(args, program)
+    const words = normalizeArgs(checked.args, program)
+    for (const warning of checked.warnings) await warn(context, warning)
+    await program.parseAsync(words, { from: 'user' })
     return invocation.exitCode
   } catch (error) {
     if (error instanceof CommanderError && isHelp(error)) return error.exitCode === 0 ? 0 : ExitCode.Usage
     const failure = explain(error, fullNameOf(placeAfter(expandAliases(args, program), program).command))
-    await write(context.stderr, formatFailure(failure, wantsJson(args)))
+    await writeRaw(context.stderr, formatFailure(failure, wantsJson(args)))
     return failure.exitCode
   }
 }

@@ -1,8 +1,7 @@
 import type { Command } from 'commander'
 import { BalsaError, OutcomeUnknownError, UnavailableError } from '../common/errors.ts'
 import { isRunning } from '../health/missing-status.ts'
-import { type CliClient, writeRaw, type Invocation, write } from './context.ts'
-import { escapeField } from './output/escape.ts'
+import { type CliClient, writeRaw, type Invocation, writeResult, writeLines } from './context.ts'
 import { endpointsWarning, globalOptions, type GlobalOptions } from './global-options.ts'
 import type { EndedCall } from '../client/monitoring/hooks.ts'
 import type { Logger } from '../client/monitoring/reporter.ts'
@@ -47,7 +46,7 @@ export async function withClient(
   const options = globalOptions(command, context.env)
   const { endpoints, timeoutMs, tls, login, name } = options
   const warning = options.json || context.shellClient ? undefined : endpointsWarning(command, context.env)
-  if (warning !== undefined) await write(context.stderr, `balsa: ${warning}\n`)
+  if (warning !== undefined) await writeLines(context.stderr, `balsa: ${warning}`)
   await checkPrefixes(command, context)
   const isRangeRead = command.name() === 'get' && command.getOptionValue('prefix') !== undefined
   const isBulk = isRangeRead || BULK_COMMANDS.has(command.name())
@@ -80,7 +79,7 @@ export async function withClient(
     if (found === undefined || finished.signal.aborted) return
     problem = found
     if (!options.isTimeoutGiven && !hasProgressed) noMajority.abort(found)
-    else if (!options.json) await write(context.stderr, `balsa: ${found.message}; still trying\n`)
+    else if (!options.json) await writeLines(context.stderr, `balsa: ${found.message}; still trying`)
   })
   try {
     invocation.exitCode = await action({
@@ -141,9 +140,8 @@ export async function requireLeaderStatus(call: Call): Promise<ClusterStatus> {
 }
 
 /** Prints the result as one line of JSON with `--json`, otherwise prints the message. */
-export async function printResult(call: Call, result: unknown, message: string): Promise<void> {
-  const text = call.options.json ? JSON.stringify(result) : message
-  await write(call.invocation.context.stdout, `${text}\n`)
+export async function printResult(call: Call, result: unknown, ...lines: readonly string[]): Promise<void> {
+  await writeResult(call.invocation.context, call.options.json, result, ...lines)
 }
 
 /** Like `printResult`, for a colored table. All untrusted text in it must have been escaped through `Colors`. */
@@ -155,7 +153,7 @@ export async function printTable(call: Call, result: unknown, table: string): Pr
 /** Explains a nonzero exit code on standard error. Prints nothing with `--json`, where the result already shows it. */
 export async function printExitReason(call: Call, message: string): Promise<void> {
   const { stderr } = call.invocation.context
-  if (!call.options.json) await write(stderr, `balsa: ${escapeField(message, stderr)}\n`)
+  if (!call.options.json) await writeLines(stderr, `balsa: ${message}`)
 }
 
 /** Mentions `--prefix` if a missing key is a prefix of other keys. A failed lookup only omits the hint. */

@@ -13,7 +13,7 @@ import type { CallObserver } from '../requests/interceptors.ts'
 import type { PeerChannels } from '../requests/peer-channels.ts'
 import type { Method } from '../requests/request.ts'
 import type { Tracer } from '../rpc/tracer.ts'
-import { openSource } from '../standby/open-source.ts'
+import { hasPaddedPassword, openSource } from '../standby/open-source.ts'
 import { Standby, type StandbyDeps } from '../standby/standby.ts'
 import { startAuditLog } from '../telemetry/audit.ts'
 import type { HistogramMetric, NumberMetric, Reading } from '../telemetry/metrics.ts'
@@ -117,6 +117,7 @@ function standby({
     replica,
     clusterId: author.clusterId,
     openSource: open ?? ((source, prefix) => openSource(source, prefix, config, clock)),
+    hasPaddedPassword: () => hasPaddedPassword(config),
   })
   const method = { path: followMethod.path, request: followRequest, response: followResponse }
   return {

@@ -49,6 +49,20 @@ function etcdAddressOf(endpoint: string): string {
   )
 }
 
+/** False if the file cannot be read. */
+export function hasPaddedPassword({ followPasswordFile: file }: NodeConfig): boolean {
+  try {
+    return file !== undefined && /^\s|\s$/.test(readPassword(file))
+  } catch {
+    return false
+  }
+}
+
+/** Only one line break is removed, as by `balsa user add`, so that the same file works for both. */
+function readPassword(file: string): string {
+  return decodeText(readFileSync(file)).replace(/\r?\n$/, '')
+}
+
 function loginOf({ followUser: user, followPasswordFile: file }: NodeConfig): SourceAccess['login'] {
   if (user === undefined && file === undefined) return undefined
   if (user === undefined || file === undefined)
@@ -56,7 +70,7 @@ function loginOf({ followUser: user, followPasswordFile: file }: NodeConfig): So
       'start the nodes with both --follow-user and --follow-password-file, or neither',
     )
   try {
-    return { user, password: decodeText(readFileSync(file)).replace(/\r?\n$/, '') }
+    return { user, password: readPassword(file) }
   } catch (cause) {
     throw new InvalidArgumentError(`cannot read --follow-password-file: ${(cause as Error).message}`, {
       cause,

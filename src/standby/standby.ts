@@ -18,6 +18,7 @@ import {
   sourceIdsOf,
   unverifiableError,
 } from './verification.ts'
+import { CREDENTIALS_HINT, sourceAdvice } from './source-advice.ts'
 
 /** The delay before retrying after a failure, in milliseconds. */
 const RETRY_MS = 1000
@@ -30,6 +31,8 @@ const CHECK_TIMEOUT_MS = 18_000
 
 export interface StandbyDeps {
   readonly openSource: (source: string, prefix: Uint8Array) => Promise<Source>
+  /** True if the password for the source begins or ends with whitespace. */
+  readonly hasPaddedPassword: () => boolean
   readonly replica: Replica
   readonly clusterId: Uint8Array
   readonly clock: Clock
@@ -119,11 +122,12 @@ export class Standby {
       opened = await openSource(source, following?.prefix ?? prefix)
       head = await this.#withinCheckTimeout(this.#checkSource(opened, recopy))
     } catch (error) {
-      const message = `cannot follow ${source}: ${describeError(error)}`
+      const message = `cannot follow ${source}: ${this.#describe(error)}`
       if (!(error instanceof BalsaError)) return invalid(message)
-      const { diagnosis, retryable } = error
+      // For a diagnosis, the operator's client would add advice about its own login or certificate.
+      const diagnosis = sourceAdvice(error, () => false) === undefined && error.diagnosis
       return {
-        ...(retryable ? refusal('UNAVAILABLE', message) : invalid(message)),
+        ...(error.retryable ? refusal('UNAVAILABLE', message) : invalid(message)),
         ...(diagnosis && { diagnosis }),
       }
     } finally {
@@ -204,6 +208,12 @@ export class Standby {
       state.currentAt = state.heads.shift()!.at
   }
 
+  #describe(error: unknown): string {
+    if (!(error instanceof BalsaError)) return String(error)
+    const advice = sourceAdvice(error, this.#deps.hasPaddedPassword)
+    return advice === undefined ? error.message : `${error.message}; ${advice}`
+  }
+
   async #pullLoop(signal: AbortSignal): Promise<void> {
     const { replica, clock, logger } = this.#deps
     const state: PullState = { signal, error: '', sourceRevision: 0, heads: [], currentAt: clock.now() }
@@ -221,7 +231,7 @@ export class Standby {
             : this.#recordStop(following, state.stopped))
       } catch (error) {
         if (signal.aborted) return
-        const why = describeError(error)
+        const why = this.#describe(error)
         if (error instanceof DivergedError) {
           logger.error({ why }, 'stopped following the source')
           state.stopped = why
@@ -259,11 +269,4 @@ export class Standby {
       await source.close()
     }
   }
-}
-
-const CREDENTIALS_HINT = "the standby's nodes log in with --follow-user and --follow-password-file"
-
-function describeError(error: unknown): string {
-  if (!(error instanceof BalsaError)) return String(error)
-  return error.code === 'UNAUTHENTICATED' ? `${error.message}; ${CREDENTIALS_HINT}` : error.message
 }

@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict'
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { explain, formatFailure } from '../../src/cli/failure.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa, balsaIn, balsaOk, realWorld } from './support/balsa.ts'
@@ -56,11 +59,10 @@ describe('control characters', () => {
     }
   })
 
-  it('keep the line breaks in a single value and in an error', async () => {
+  it('keep the line breaks in a single value', async () => {
     const lines = ESCAPED.replace('\\n\\t', '\n\t')
     assert.equal(await onScreen('get', KEY), `${lines}\n`)
     assert.equal(await onScreen('get', '--raw', KEY), lines)
-    assert.ok((await onScreen('get', '--hex', TEXT)).startsWith(`balsa: "${lines}" is not valid hex`))
     assert.equal(await onScreen('get', 'binary'), '0x9bff\n')
   })
 
@@ -68,6 +70,53 @@ describe('control characters', () => {
     const shown = await onScreen('get', KEY, '--json')
     assert.ok(shown.includes(ESCAPED))
     assert.deepEqual(JSON.parse(shown), JSON.parse((await balsa(...at, 'get', KEY, '--json')).text))
+  })
+
+  it('are escaped in every message, even in a pipe', async () => {
+    const file = join(temporaryDirectory(), 'keys.jsonl')
+    writeFileSync(file, JSON.stringify({ key: 'c', value: '', [TEXT]: 1 }))
+    await balsaOk(...at, 'put', `expiring/${TEXT}`, '', '--ttl', '1h')
+    for (const args of [
+      ['cas', KEY, '--absent', 'new'],
+      ['get', TEXT],
+      ['get', '--hex', TEXT],
+      ['get', '--hex', TEXT, '--json'],
+      ['get', '--prefix', `${TEXT}*`],
+      ['delete', TEXT],
+      ['incr', KEY],
+      ['copy', 'a/', 'b/'],
+      ['export', 'expiring/', join(temporaryDirectory(), 'export.jsonl')],
+      ['import', file],
+      ['import', TEXT],
+      ['backup', 'verify', TEXT],
+      ['quota', 'set', TEXT, '--keys', '5'],
+      ['quota', 'ls'],
+      ['quota', 'rm', TEXT],
+      ['job', 'forget', TEXT],
+      ['role'],
+      ['lock', 'name', '--', TEXT],
+      [TEXT],
+    ]) {
+      const { text, errors } = await balsa(...at, ...args)
+      assert.ok((text + errors).includes(ESCAPED), JSON.stringify([args, text, errors]))
+      assert.doesNotMatch(text + errors, /(?!\n)\p{C}/u)
+    }
+  })
+
+  it('are escaped in the report of a bug, whose stack keeps its lines', () => {
+    const lines = formatFailure(explain(new Error(TEXT)), false).split('\n')
+    assert.deepEqual([lines[0], lines[2]], [`balsa: unexpected error: ${ESCAPED}`, `Error: ${ESCAPED}`])
+    assert.match(lines[3]!, /^ +at /)
+  })
+
+  it('cannot reach standard error through a function for data', () => {
+    const root = new URL('../../src/cli/', import.meta.url)
+    const files = readdirSync(root, { recursive: true, encoding: 'utf8' }).filter((name) =>
+      name.endsWith('.ts'),
+    )
+    const writesData = (name: string) =>
+      /\b(?:write|print)\(\s*[\w.#]*stderr/.test(readFileSync(new URL(name, root), 'utf8'))
+    assert.deepEqual(files.filter(writesData), [])
   })
 
   it('are written to a pipe unchanged', async () => {

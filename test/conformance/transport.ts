@@ -238,7 +238,8 @@ export function transportConformance(
       const n1 = await lab.start('n1', { peers: new Map([['n2', 'n3']]) })
       const n3 = await lab.start('n3', { peers: new Map([['n1', 'n2']]) })
       await lab.until('both know', () => Boolean(n1.heard.refusal('n2') && n3.heard.refusal('n1')))
-      const words = /n1 tried to connect to n2 but reached n3: fix the addresses in the peer list/
+      const words =
+        /n1 tried to connect to n2 but reached n3: .* just reused.* If it persists, fix the addresses in the peer list/
       assert.match(n1.heard.refusal('n2')!, words)
       assert.match(n3.heard.refusal('n1')!, words)
     })
@@ -283,7 +284,7 @@ export function transportConformance(
       await lab.until('it knows', () => n1.heard.refusal('n2') !== undefined)
       assert.match(
         n1.heard.refusal('n2')!,
-        /n1 reached another node with the id n1: give every node a unique id/,
+        /n1 reached another node with the id n1: .* If it persists, give every node a unique id/,
       )
     })
 

@@ -88,6 +88,22 @@ describe('balsa follow etcd://', () => {
     assert.match((await follow()).errors, /cannot read --follow-password-file/)
     await writeFile(followPasswordFile, 'wrong')
     assert.match((await follow()).errors, /authentication failed.*--follow-user/s)
+    for (const password of ['wrong', 'sesame\n\n', 'sesame\r\n\r\n', ' sesame']) {
+      await writeFile(followPasswordFile, password)
+      const direct = await balsa('follow', source.clientAddress, '--endpoints', standby.clientAddress)
+      for (const { errors } of [await follow(), direct]) {
+        assert.equal(errors.includes('whitespace'), password !== 'wrong', errors)
+        assert.doesNotMatch(errors, /--user|BALSA_USER/)
+      }
+    }
+    const overTls = await balsa(
+      'follow',
+      `https://${source.clientAddress}`,
+      '--endpoints',
+      standby.clientAddress,
+    )
+    assert.match(overTls.errors, /--follow-tls-/)
+    assert.doesNotMatch(overTls.errors, /BALSA_CLIENT_TLS/)
     await writeFile(followPasswordFile, `\ufeff${login.password}\r\n`, 'utf16le')
     assert.match((await follow('127.0.0.1')).errors, /invalid address/)
 

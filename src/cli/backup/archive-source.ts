@@ -11,6 +11,7 @@ import { warn } from '../mistakes.ts'
 import type { Progress } from '../output/progress.ts'
 import { quote } from '../input/shell-words.ts'
 import { formatTime, timeOption } from '../input/times.ts'
+import { multilineError } from '../../common/error-lines.ts'
 
 /** The options that select a restore point in an archive. */
 export interface RestorePointFlags {
@@ -64,8 +65,11 @@ export async function openTimeline(
   }
   const lines = timelines
     .sort((a, b) => b.end.timeMs - a.end.timeMs)
-    .map(({ archive, extent }) => `\n  ${quote(archive.location)}  ${extent}`)
-  throw new UsageError(`${store.location} has ${timelines.length} archives. Specify one:${lines.join('')}`)
+    .map(({ archive, extent }) => `  ${quote(archive.location)}  ${extent}`)
+  throw multilineError(UsageError, [
+    `${store.location} has ${timelines.length} archives. Specify one:`,
+    ...lines,
+  ])
 }
 
 /** Finds the restore point that the options select, by default the latest. */

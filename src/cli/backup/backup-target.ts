@@ -10,7 +10,7 @@ import { fileWriteFailure, writeFailure } from '../../storage/disk-failure.ts'
 import { PRIVATE_FILE_MODE } from '../../storage/private-directory.ts'
 import { syncDirectory } from '../../storage/sync.ts'
 import { resolveLink } from './files.ts'
-import { write, type CliContext } from '../context.ts'
+import { type CliContext, writeLines } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { reasonOf } from '../../common/system-errors.ts'
 import { FileWriter } from './file-writer.ts'
@@ -245,7 +245,7 @@ async function openPipe(path: string, { stderr }: CliContext, signal: AbortSigna
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== 'ENXIO') throw notWritableError(path, error)
     }
-    if (tries === 0) await write(stderr, `Waiting for a reader of ${path} …\n`)
+    if (tries === 0) await writeLines(stderr, `Waiting for a reader of ${path} …`)
     await sleep(PIPE_POLL_MS, undefined, { signal })
   }
 }

@@ -5,7 +5,7 @@ import { BACKUP_WITH_PACKS } from '../../backup/format.ts'
 import { EtcdSnapshotWriter } from '../../backup/etcd-snapshot/writer.ts'
 import { withByteCount, openBackupFile } from './backup-file.ts'
 import type { BackupTarget } from './backup-target.ts'
-import { type CliContext, write } from '../context.ts'
+import { type CliContext, writeLines } from '../context.ts'
 import { unpacked } from './decryption.ts'
 import { UsageError } from '../failure.ts'
 import { checkComplete, type IncompleteFlag } from './incomplete-copy.ts'
@@ -78,10 +78,10 @@ async function convert(
   const summary = await fill(writer)
   for await (const chunk of writer.chunks()) await target.write(chunk)
   if (writer.authEnabled) {
-    await write(
+    await writeLines(
       context.stderr,
       "Access control is on, and etcd cannot verify Balsa's passwords. Reset them in etcd using a client " +
-        'certificate for root, or write the file with --disable-auth.\n',
+        'certificate for root, or write the file with --disable-auth.',
     )
   }
   return summary

@@ -36,7 +36,7 @@ interface LocalClusterOptions {
   readonly clusterName: string | undefined
   readonly self: readonly [string, ...string[]]
   readonly env: Readonly<Record<string, string | undefined>>
-  readonly printLine: (text: string) => void
+  readonly printLine: (...lines: string[]) => void
   /** Example commands to run in another terminal. */
   readonly usage: readonly string[]
   readonly consoleUrl: string
@@ -278,11 +278,16 @@ export class LocalCluster {
     }
   }
 
+  get #hasMajority(): boolean {
+    return 2 * this.#dead.size < this.#layout.length
+  }
+
   #onStatus(status: ClusterStatus): void {
     const { printLine, usage, consoleUrl } = this.#options
     const { leader, term } = status
     this.#detectManualStarts(status)
-    if (!leader || this.#dead.has(leader) || leader === this.#leader) return
+    // A leader that has lost its majority takes an election timeout to notice.
+    if (!leader || !this.#hasMajority || this.#dead.has(leader) || leader === this.#leader) return
     this.#leader = leader
     if (this.#ready) {
       printLine(`${leader} is now the leader (term ${term}).`)
@@ -290,8 +295,8 @@ export class LocalCluster {
     }
     this.#ready = true
     printLine(`The cluster is ready: ${leader} is the leader (term ${term}).`)
-    printLine(`\nIn a browser:\n  ${consoleUrl}`)
-    printLine(`\nIn another terminal:\n${usage.join('\n')}\n\nPress Ctrl-C to stop all nodes.`)
+    printLine('', 'In a browser:', `  ${consoleUrl}`)
+    printLine('', 'In another terminal:', ...usage, '', 'Press Ctrl-C to stop all nodes.')
   }
 
   /** @param log a sentence that names the node's log file, or empty if the file is unknown */
@@ -305,21 +310,21 @@ export class LocalCluster {
     const majority = Math.floor(layout.length / 2) + 1
     const lines = [`${node.id} (pid ${this.#pids.get(node.id) ?? '-'}) ${how}.`]
     if (reason) lines.push(...reason.split('\n').map((line) => `  ${line}`))
-    if (aliveCount < majority) this.#leader = undefined
-    if (!this.#ready && aliveCount < majority) {
+    if (!this.#hasMajority) this.#leader = undefined
+    if (!this.#ready && !this.#hasMajority) {
       lines.push(`Could not start a majority of the nodes. Log: ${node.logFile}`)
       this.#failureCode = exitCode || ExitCode.NotFound
       this.#shutdown.abort()
     } else {
       lines.push(
-        aliveCount >= majority
+        this.#hasMajority
           ? `The cluster continues with ${aliveCount} of ${layout.length} nodes.`
           : `Only ${aliveCount} of ${layout.length} nodes are running: reads and writes will fail until ${majority} are up.`,
         `${log}To restart it, run this in another terminal:`,
         `  ${splitWords(node.restartCommand).map(quote).join(' ')}`,
       )
     }
-    printLine(lines.join('\n'))
+    printLine(...lines)
   }
 
   #writeFile(): void {

@@ -1,15 +1,17 @@
 import { createInterface } from 'node:readline'
 import { Writable } from 'node:stream'
 import { MAX_PASSWORD_BYTES } from '../../client/access/access-control.ts'
-import { type CliContext, write } from '../context.ts'
+import { type CliContext, writeRaw, writeLines } from '../context.ts'
 import { UsageError } from '../failure.ts'
 import { InterruptedError } from '../signals.ts'
 import { readText } from './text-input.ts'
+import { escapeLine } from '../output/escape.ts'
 
 /** `$(cat FILE)` strips trailing newlines, so logging in with the same file that set such a password would fail. */
-const PADDED_PASSWORD_WARNING =
-  'balsa: warning: the password begins or ends with whitespace, such as a blank line, and every login must include it.\n' +
-  'If that is a mistake, set it again with `balsa user password`.\n'
+const PADDED_PASSWORD_WARNING = [
+  'balsa: warning: the password begins or ends with whitespace, such as a blank line, and every login must include it.',
+  'If that is a mistake, set it again with `balsa user password`.',
+] as const
 
 /**
  * Resolves to a user's new password: the argument itself or, for `-`, standard input. A terminal is prompted.
@@ -29,7 +31,7 @@ export async function readNewPassword(
       : context.stdin.isTTY === true
         ? await promptTwice(`New password for ${user}${hint}: `, context)
         : (await readText('-', context)).replace(/\r?\n$/, '')
-  if (password !== password.trim()) await write(context.stderr, PADDED_PASSWORD_WARNING)
+  if (password !== password.trim()) await writeLines(context.stderr, ...PADDED_PASSWORD_WARNING)
   return password
 }
 
@@ -57,9 +59,9 @@ async function promptTwice(prompt: string, { stdin, stderr }: CliContext): Promi
   editor.on('SIGCONT', () => editor.resume())
   const lines = editor[Symbol.asyncIterator]()
   const ask = async (text: string): Promise<string> => {
-    await write(stderr, text)
+    await writeRaw(stderr, escapeLine(text))
     const line = await lines.next()
-    await write(stderr, '\n')
+    await writeLines(stderr, '')
     if (line.done === true) throw ended
     return line.value
   }

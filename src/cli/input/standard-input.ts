@@ -1,6 +1,6 @@
 import { fstatSync, statSync } from 'node:fs'
 import { devNull } from 'node:os'
-import { type CliContext, write } from '../context.ts'
+import { type CliContext, writeLines } from '../context.ts'
 import { UsageError } from '../failure.ts'
 
 /**
@@ -20,7 +20,8 @@ const MAX_INPUT_BYTES = 256 * 1024 * 1024
 /** Reads all of standard input. Throws UsageError if it is unavailable or too large. */
 export async function readStandardInput(context: CliContext): Promise<Buffer> {
   const stdin = standardInput(context)
-  if (stdin.isTTY === true) await write(context.stderr, 'Type the value, then press Ctrl-D on a new line.\n')
+  if (stdin.isTTY === true)
+    await writeLines(context.stderr, 'Type the value, then press Ctrl-D on a new line.')
   const chunks: Buffer[] = []
   let length = 0
   for await (const chunk of stdin) {

@@ -9,7 +9,7 @@ import { formatBytes, formatCount, formatDuration } from '../../common/format.ts
 import { formatMetric, loadAmong } from '../../health/activity.ts'
 import { type ClientGroup, groupConnections, groupOf, withoutPort } from '../../health/client-groups.ts'
 import { fitColumns, type FittedColumn } from './columns.ts'
-import { escapeField } from './escape.ts'
+import { escapeLine } from './escape.ts'
 import { type Colors, wrap } from './terminal.ts'
 import { display, jsonKey } from '../input/values.ts'
 
@@ -204,9 +204,7 @@ function page(
   const warnings = missingNodes.map(({ node, reason }) => `${node} is not included: ${reason}`)
   return [
     ...wrap(summary, width).map((line) => paint.strong(line)),
-    ...warnings
-      .flatMap((text) => wrap(escapeField(text, { isTTY: true }), width))
-      .map((line) => paint.bad(line)),
+    ...warnings.flatMap((text) => wrap(escapeLine(text), width)).map((line) => paint.bad(line)),
     ...(columns[0]!.cells.length > 0 ? ['', ...fitColumns(columns, width, paint)] : []),
   ]
 }

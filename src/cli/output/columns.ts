@@ -1,4 +1,4 @@
-import { escapeField } from './escape.ts'
+import { escapeLine } from './escape.ts'
 import type { Cell, Colors } from './terminal.ts'
 
 /** A column of a borderless table. */
@@ -22,7 +22,7 @@ export function fitColumns(columns: readonly FittedColumn[], width: number, pain
   const all = columns.map(({ title, cells, isNumeric = false, minWidth = Infinity, rank = 0 }) => {
     const escaped = [{ text: title, color: 'strong' } as const, ...cells].map((cell) => {
       const { text, color } = typeof cell === 'string' ? ({ text: cell, color: 'plain' } as const) : cell
-      return { text: escapeField(text, { isTTY: true }), color }
+      return { text: escapeLine(text), color }
     })
     const fullWidth = escaped.reduce((max, { text }) => Math.max(max, widthOf(text)), 0)
     const shortWidth = Math.floor(minWidth * Math.max(1, width / 80))

@@ -1,5 +1,6 @@
 // Terminals interpret control characters, so anyone who can write a key could clear a reader's screen, hide lines or
-// set the clipboard. The escapes are JSON's, so escaping JSON output does not change its meaning.
+// set the clipboard, and forge lines in a log. Messages are therefore always escaped, and data only on a terminal. The
+// escapes are JSON's, so escaping JSON output does not change its meaning.
 
 /** Control characters, line separators, and bidirectional text controls. */
 const CONTROLS = /[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu
@@ -23,7 +24,12 @@ export function escapeText(text: string, { isTTY }: Destination): string {
 
 /** Like `escapeText`, but for a field within a line, where newlines and tabs would look like extra rows and columns. */
 export function escapeField(text: string, { isTTY }: Destination): string {
-  return isTTY === true ? text.replace(CONTROLS, escapeOf) : text
+  return isTTY === true ? escapeLine(text) : text
+}
+
+/** Escapes all control characters, for text that people read. */
+export function escapeLine(text: string): string {
+  return text.replace(CONTROLS, escapeOf)
 }
 
 function escapeOf(character: string): string {

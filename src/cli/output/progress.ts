@@ -1,6 +1,6 @@
 import type { Writable } from 'node:stream'
 import cliProgress from 'cli-progress'
-import { write } from '../context.ts'
+import { writeLines } from '../context.ts'
 
 /** Interval between progress lines when there is no terminal for a bar, in milliseconds. */
 const LINE_MS = 5000
@@ -37,7 +37,7 @@ export function showProgress(
 /** Prints the reason for a delay after WAIT_MS, then every LINE_MS until disposed. */
 export function explainWait(stream: Writable, getMessage: () => string): Disposable {
   const report = () => {
-    void write(stream, `${getMessage()} …\n`)
+    void writeLines(stream, `${getMessage()} …`)
     timer = setTimeout(report, LINE_MS)
   }
   let timer = setTimeout(report, WAIT_MS)
@@ -92,7 +92,7 @@ class ProgressLines implements Progress {
     this.#nextLineAt = performance.now() + LINE_MS
     const totalSuffix =
       this.#total > bytes ? ` of about ${Math.ceil(this.#total / MB).toLocaleString('en')} MB` : ''
-    void write(this.#stream, `${this.#label}: ${formatProgress(bytes, keys)}${totalSuffix}\n`)
+    void writeLines(this.#stream, `${this.#label}: ${formatProgress(bytes, keys)}${totalSuffix}`)
   }
 
   [Symbol.dispose](): void {}

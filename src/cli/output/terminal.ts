@@ -1,7 +1,7 @@
 import type { CliContext } from '../context.ts'
-import { escapeField } from './escape.ts'
+import { escapeLine } from './escape.ts'
 
-/** Escapes and colors a field for a terminal. Text for pipes and files is unchanged. */
+/** Escapes a field of a message or table, and colors it for a terminal. */
 export interface Colors {
   plain(text: string): string
   good(text: string): string
@@ -12,7 +12,7 @@ export interface Colors {
 /** Uses colors only on a terminal, and only if NO_COLOR is not set (https://no-color.org). */
 export function createColors(context: Pick<CliContext, 'stdout' | 'env'>): Colors {
   const useColor = context.stdout.isTTY === true && (context.env.NO_COLOR ?? '') === ''
-  const plain = (text: string) => escapeField(text, context.stdout)
+  const plain = escapeLine
   const paint = (code: number) => (text: string) =>
     useColor ? `\u001b[${code}m${plain(text)}\u001b[0m` : plain(text)
   return { plain, good: paint(32), bad: paint(31), strong: paint(1) }

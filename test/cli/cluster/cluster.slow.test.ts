@@ -21,6 +21,7 @@ import {
   statusOf,
   withLocalWorld,
 } from '../support/local-cluster.ts'
+import { until } from '../../support/until.ts'
 
 const ready = /The cluster is ready: n1 is the leader \(term 1\)\./
 
@@ -83,6 +84,9 @@ describe('balsa cluster start', () => {
         /n2 .* was killed by SIGKILL\.\nOnly 1 of 3 nodes are running.* until 2 are up/,
       )
       assert.ok(world.stdout.text.includes(`\n  ${n2.restartCommand}\n`))
+      const polls = world.calls.length
+      await until('two more polls', () => world.calls.length >= polls + 2)
+      assert.doesNotMatch(world.stdout.text, /Only 1 of 3.*is now the leader/s)
       // Neither was restarted.
       assert.deepEqual(
         clusterFile(local.dir).map(({ pid }) => pid),

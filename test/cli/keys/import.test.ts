@@ -60,7 +60,25 @@ describe('balsa import of records', () => {
       assert.equal(await world.run('import', '-', '--prefix', 'p/'), 0, world.stderr.text)
       assert.deepEqual(world.calls.at(-1)![1], [['p/a', '1']])
     })
+
+    it(`reads ${name} below a comment`, async () => {
+      for (const comment of ['// staging\n', '# a\r\n\r\n# [b] {c}\r\n', '/* a\n * b */ ']) {
+        const text = comment + JSON.stringify(content, undefined, 2)
+        for (const file of ['dump.json', 'dump.jsonc', 'dump.yaml', 'dump.txt'])
+          assert.deepEqual((await run(file, text, ['--prefix', 'p/'])).keys, { 'p/a': '1' }, file)
+        const world = fakeWorld({ methods: accepting, stdin: Readable.from([...text]) })
+        assert.equal(await world.run('import', '-'), 0, world.stderr.text)
+        assert.deepEqual(world.calls.at(-1)![1], [['a', '1']])
+      }
+    })
   }
+
+  it('takes a single key and value below a comment for settings, and several for records', async () => {
+    const one = await run('a.jsonc', `// app\n${lines(...numbered(1))}`, ['--prefix', ''])
+    assert.deepEqual(one.keys, { key: 'k1', value: 'v' })
+    assert.deepEqual((await run('a.json', `// app\n${lines(...numbered(2))}`)).keys, { k1: 'v', k2: 'v' })
+    assert.match((await run('a.jsonl', `/*\n*/\n${lines(...numbered(1))}{`)).errors, /line 4/)
+  })
 
   it('detects records regardless of the file name', async () => {
     for (const name of ['a.json', 'a.yaml', '.env'])

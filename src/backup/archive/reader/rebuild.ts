@@ -14,6 +14,7 @@ import type { RevisionRecord } from '../../../wire/recovery/revision-record.ts'
 import type { Archive } from '../archive.ts'
 import { reachOf } from '../catalog.ts'
 import type { RestorePoint, Timeline } from './timeline.ts'
+import { multilineError } from '../../../common/error-lines.ts'
 
 /** The approximate batch size for replaying changes and reading entries. */
 const BATCH_BYTES = 256 * 1024
@@ -136,7 +137,7 @@ export async function verifyAll(timeline: Timeline, clock: Clock, onRead: OnRead
       damage.add(error.message)
     }
   }
-  if (damage.size > 0) throw new DamagedDataError([...damage].join('\n'))
+  if (damage.size > 0) throw multilineError(DamagedDataError, [...damage])
 }
 
 /** The time that a lease would have left after a restore. */

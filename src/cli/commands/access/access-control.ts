@@ -6,7 +6,7 @@ import type {
 } from '../../../client/access/access-control.ts'
 import type { Range } from '../../../client/keys/scan.ts'
 import { PermissionDeniedError } from '../../../common/errors.ts'
-import { type CliContext, type Invocation, write } from '../../context.ts'
+import { type CliContext, type Invocation, writeLines } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
 import { readNewPassword } from '../../input/password-input.ts'
@@ -21,13 +21,15 @@ import { addRevokeToken, addToken, addTokenKeys } from './tokens.ts'
 const NOTATION = 'utf8'
 
 /** Shown when access control is turned on over an unencrypted connection. */
-const NO_TLS_WARNING =
-  'balsa: without TLS, anyone who can read the traffic can see the passwords. Create certificates with\n' +
-  '`balsa certs`, and turn on TLS with `balsa serve --tls-cert … --tls-key …`.\n'
+const NO_TLS_WARNING = [
+  'balsa: without TLS, anyone who can read the traffic can see the passwords. Create certificates with',
+  '`balsa certs`, and turn on TLS with `balsa serve --tls-cert … --tls-key …`.',
+] as const
 
-const NO_PASSWORD_WARNING =
-  'balsa: warning: without a password, the user can log in only with a client certificate. Set one with\n' +
-  '`balsa user password`, or pass --no-password if this is intended.\n'
+const NO_PASSWORD_WARNING = [
+  'balsa: warning: without a password, the user can log in only with a client certificate. Set one with',
+  '`balsa user password`, or pass --no-password if this is intended.',
+] as const
 
 const FORCE_HELP = 'make the change even if no administrator could log in afterward'
 
@@ -48,7 +50,7 @@ export function addAuth(program: Command, invocation: Invocation): void {
           `tokens of the old kind, which a backup can forge, are accepted until ${new Date(oldTokens.untilMs).toISOString()}`,
           'to end that now, run `balsa auth refuse-old-tokens`',
         )
-      await printResult(call, { enabled, ...(oldTokens && { oldTokens }) }, lines.join('\n'))
+      await printResult(call, { enabled, ...(oldTokens && { oldTokens }) }, ...lines)
       return ExitCode.Ok
     }),
   )
@@ -249,10 +251,10 @@ function setChangeAction(
       await printResult(call, {}, 'OK')
       const { json, tls } = call.options
       if (change.action === 'enable' && tls === undefined && !json)
-        await write(invocation.context.stderr, NO_TLS_WARNING)
+        await writeLines(invocation.context.stderr, ...NO_TLS_WARNING)
       if (change.action === 'enable') await warnOfLostSelfRepair(call)
       if (change.action === 'addUser' && change.password === undefined && flags.password !== false && !json)
-        await write(invocation.context.stderr, NO_PASSWORD_WARNING)
+        await writeLines(invocation.context.stderr, ...NO_PASSWORD_WARNING)
       return ExitCode.Ok
     })
   })

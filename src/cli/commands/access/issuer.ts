@@ -15,7 +15,7 @@ import { formatTable } from '../../output/columns.ts'
 import { createColors } from '../../output/terminal.ts'
 import { type Call, printResult, printTable, withClient } from '../../with-client.ts'
 import { explainToken, type TokenReport } from '../../../client/admin/operator-call.ts'
-import { escapeField } from '../../output/escape.ts'
+import { escapeLine } from '../../output/escape.ts'
 
 type Rule = IssuerBinding['claims'][number]
 
@@ -170,7 +170,7 @@ function formatReport(
   { bindings, identity, refusal, roles, undecided }: TokenReport,
   context: CliContext,
 ): string {
-  const line = (label: string, text: string): string => `${label}: ${escapeField(text, context.stdout)}`
+  const line = (label: string, text: string): string => `${label}: ${escapeLine(text)}`
   if (refusal !== '') return line(undecided ? 'Not checked' : 'Refused', refusal)
   const summary = `${line('Identity', identity)}\n${line('Roles', roles.join(', ') || 'none')}`
   const rows = bindings.flatMap(({ role, matches, claims }) =>

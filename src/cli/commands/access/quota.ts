@@ -9,7 +9,6 @@ import {
 import { parseBytes } from '../../../config/setting-kinds.ts'
 import { formatBytes } from '../../../common/format.ts'
 import type { Invocation } from '../../context.ts'
-import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { parseCount, withOptionErrors } from '../../input/option-values.ts'
 import { type Cell, createColors } from '../../output/terminal.ts'
@@ -86,7 +85,7 @@ async function set(call: Call, quota: Quota, notation: Notation): Promise<number
   // The quota is set, so a failure to read its usage must not fail the command.
   const listed = await listLimits(call.options).catch(() => undefined)
   const usage = listed?.quotas.find((each) => Buffer.compare(each.quota.prefix, quota.prefix) === 0)
-  let text = `Set the quota on ${quoted(call, quota.prefix, notation)}`
+  let text = `Set the quota on ${quoted(quota.prefix, notation)}`
   text += usage === undefined ? '.' : `: ${percentOf(usage)}% used.`
   if (usage !== undefined && usageRatio(usage) > 1)
     text += ` Writes that add to it are ${quota.mode === 'log' ? 'logged' : 'rejected'}.`
@@ -97,7 +96,7 @@ async function set(call: Call, quota: Quota, notation: Notation): Promise<number
 async function remove(call: Call, prefix: Uint8Array, notation: Notation): Promise<number> {
   const quota: Quota = { prefix, maxBytes: 0, maxKeys: 0, mode: 'enforce' }
   await setLimit({ action: 'removeQuota', quota }, call.options)
-  const text = `Removed the quota on ${quoted(call, prefix, notation)}.`
+  const text = `Removed the quota on ${quoted(prefix, notation)}.`
   await printResult(call, { ...jsonPrefix(prefix, notation), removed: true }, text)
   return ExitCode.Ok
 }
@@ -128,9 +127,9 @@ function percentOf(usage: QuotaUsage): number {
   return Math.floor(usageRatio(usage) * 1000 + 1e-9) / 10
 }
 
-function quoted(call: Call, prefix: Uint8Array, notation: Notation): string {
+function quoted(prefix: Uint8Array, notation: Notation): string {
   if (prefix.length === 0) return 'all keys'
-  return `"${escapeField(display(prefix, notation), call.invocation.context.stdout)}"`
+  return `"${display(prefix, notation)}"`
 }
 
 function jsonPrefix(prefix: Uint8Array, notation: Notation): object {

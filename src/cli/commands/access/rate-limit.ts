@@ -4,7 +4,6 @@ import { DEFAULT_SUBJECT, listLimits, type RateLimit, setLimit } from '../../../
 import { parseBytes } from '../../../config/setting-kinds.ts'
 import { formatBytes, formatCount } from '../../../common/format.ts'
 import type { Invocation } from '../../context.ts'
-import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { integerParser, withOptionErrors } from '../../input/option-values.ts'
 import { createColors, type Cell } from '../../output/terminal.ts'
@@ -24,7 +23,6 @@ interface SetOptions {
 /** `balsa rate-limit`: lists, sets and removes rate limits. */
 export function addRateLimit(program: Command, invocation: Invocation): void {
   const parent = program.command('rate-limit').description('limit the requests of a user or address')
-  const escape = (text: string): string => escapeField(text, invocation.context.stdout)
 
   const ls = parent.command('ls').description('list rate limits')
   ls.action(() =>
@@ -70,11 +68,7 @@ export function addRateLimit(program: Command, invocation: Invocation): void {
       await setLimit({ action: 'setRateLimit', rateLimit }, call.options)
       const [requestRate, byteRate] = ratesOf(rateLimit)
       const rates = `requests/s ${requestRate}, bytes/s ${byteRate}${logOnly ? ', log only' : ''}`
-      await printResult(
-        call,
-        rateLimit,
-        escape(`Set the rate limit for ${subject}: ${rates}.${scopeOf(subject)}`),
-      )
+      await printResult(call, rateLimit, `Set the rate limit for ${subject}: ${rates}.${scopeOf(subject)}`)
       const problem = whyUnused(subject, await accessControlOf(call))
       if (problem !== undefined)
         await warn(
@@ -90,7 +84,7 @@ export function addRateLimit(program: Command, invocation: Invocation): void {
     withClient(rm, invocation, async (call) => {
       const rateLimit = { subject, requestsPerSecond: 0, bytesPerSecond: 0, mode: 'enforce' } as const
       await setLimit({ action: 'removeRateLimit', rateLimit }, call.options)
-      await printResult(call, { subject }, escape(`Removed the rate limit for ${subject}.`))
+      await printResult(call, { subject }, `Removed the rate limit for ${subject}.`)
       return ExitCode.Ok
     }),
   )

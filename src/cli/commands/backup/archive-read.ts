@@ -13,8 +13,8 @@ import {
   openTimeline,
   progressReporter,
 } from '../../backup/archive-source.ts'
-import { type CliContext, type Invocation, print, write } from '../../context.ts'
-import { escapeField } from '../../output/escape.ts'
+import { type CliContext, type Invocation, print, writeResult, writeLines } from '../../context.ts'
+import { escapeLine } from '../../output/escape.ts'
 import { ExportRecords, KEEP_TTL_HELP } from '../../output/export-records.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
@@ -141,11 +141,11 @@ async function locateArchive(call: Call): Promise<string> {
     targetRevision ??= node.revision ?? 0
     if (archive.revision >= targetRevision) return location
     if (isFirstPoll && !options.json)
-      await write(stderr, `Waiting for the archive to reach revision ${targetRevision} …\n`)
+      await writeLines(stderr, `Waiting for the archive to reach revision ${targetRevision} …`)
     if (leader !== undefined && !archive.error && performance.now() < deadline) continue
-    await write(
+    await writeLines(
       stderr,
-      `balsa: the archive may be missing the latest changes; the cluster is at revision ${targetRevision}\n`,
+      `balsa: the archive may be missing the latest changes; the cluster is at revision ${targetRevision}`,
     )
     return location
   }
@@ -164,7 +164,7 @@ async function log(
   if (since > Math.max(Date.now(), timeline.end.timeMs))
     await warn(context, `the interval is empty: --since ${formatTime(since)} is in the future`)
   for (const { first, last } of await timeline.gaps())
-    await write(stderr, `balsa: the archive is missing revisions ${first} to ${last}\n`)
+    await writeLines(stderr, `balsa: the archive is missing revisions ${first} to ${last}`)
   let count = 0
   const records = timeline.changes(since, until, (span, atMs) => warn(context, describeDoubt(span, atMs)))
   for await (const { revision, timeMs, user, changes } of records) {
@@ -186,13 +186,13 @@ async function log(
           display(key, 'utf8'),
         ]
         // Escape even when piped: a key that contains a newline could forge a line that blames another user.
-        return fields.map((field) => escapeField(field, { isTTY: true })).join('\t')
+        return fields.map((field) => escapeLine(field)).join('\t')
       })
     if (lines.length > 0) await print(stdout, `${lines.join('\n')}\n`)
     count += lines.length
   }
   if (count === 0 && !json)
-    await write(stderr, `balsa: no matching changes; the archive contains ${timeline.extent}\n`)
+    await writeLines(stderr, `balsa: no matching changes; the archive contains ${timeline.extent}`)
   return ExitCode.Ok
 }
 
@@ -222,9 +222,9 @@ async function get(
   })
   await records.printWarnings(context)
   const summary = `${keys} ${keys === 1 ? 'key' : 'keys'} at ${describeRestorePoint(timeline, restorePoint, flags)}`
-  await write(
+  await writeLines(
     context.stderr,
-    `${json ? JSON.stringify({ ...restorePointJson(timeline, restorePoint, flags), keys }) : summary}\n`,
+    json ? JSON.stringify({ ...restorePointJson(timeline, restorePoint, flags), keys }) : summary,
   )
   return keys === 0 ? ExitCode.NotFound : ExitCode.Ok
 }
@@ -248,8 +248,7 @@ async function verify(
       ? verifyAll(timeline, clock, onRead)
       : withState(openRestorePoint(archive, restorePoint, onRead), clock))
   }
-  const report = (result: object, summary: string) =>
-    write(context.stdout, `${json ? JSON.stringify(result) : summary}\n`)
+  const report = (result: object, summary: string) => writeResult(context, json, result, summary)
   if (restorePoint !== undefined) {
     await report(
       restorePointJson(timeline, restorePoint, flags),

@@ -84,7 +84,7 @@ function addStart(group: Command, invocation: Invocation): void {
         recipients,
         plaintext: !encryption,
       })
-      await printResult(call, { archive }, `Archiving to ${archive.location}.\n${formatSettings(archive)}`)
+      await printResult(call, { archive }, `Archiving to ${archive.location}.`, ...formatSettings(archive))
       return ExitCode.Ok
     })
   })
@@ -111,10 +111,10 @@ function addStatus(group: Command, invocation: Invocation): void {
       const status = await requireLeaderStatus(call)
       const archive = archiveOf(status)
       if (archive === undefined && !status.leader) throw new UnavailableError(summaryOf(status))
-      const text = archive
-        ? `${describeArchive(archive)}\n${formatSettings(archive)}`
-        : 'Archiving is off. Turn it on with `balsa archive start TARGET`.'
-      await printResult(call, { archive: archive ?? null }, text)
+      const lines = archive
+        ? [describeArchive(archive), ...formatSettings(archive)]
+        : ['Archiving is off. Turn it on with `balsa archive start TARGET`.']
+      await printResult(call, { archive: archive ?? null }, ...lines)
       return archive === undefined || isArchiveFailing(archive) ? ExitCode.Unavailable : ExitCode.Ok
     })
   })
@@ -150,14 +150,14 @@ function configureArchive(
 
 function formatSettings(
   archive: Pick<ArchiveStatus, 'folder' | 'lagMs' | 'keepMs'> & Partial<ArchiveStatus>,
-): string {
+): string[] {
   const { folder, lagMs, keepMs, endpoint, credentials, recipients = [] } = archive
   return [
     `Changes are written to ${folder} within ${formatDuration(lagMs)} and retained for ${formatDuration(keepMs)}.`,
     ...(endpoint ? [`Endpoint: ${endpoint}`] : []),
     ...(credentials ? [`Credentials: ${credentials}`] : []),
     recipients.length > 0 ? formatRecipients(recipients) : 'Not encrypted by Balsa.',
-  ].join('\n')
+  ]
 }
 
 function formatFinalState({ location, baseAtMs, revision, error }: ArchiveStatus): string {

@@ -8,7 +8,7 @@ import { SnapshotError } from '../../../storage/snapshot/snapshot.ts'
 import { withByteCount, openBackupFile, summaryJson, formatSummary } from '../../backup/backup-file.ts'
 import { requestBackup } from '../../backup/backup-source.ts'
 import { encrypting, openBackupTarget, type BackupTarget } from '../../backup/backup-target.ts'
-import { write, type CliContext, type Invocation } from '../../context.ts'
+import { type CliContext, type Invocation, writeResult, writeLines } from '../../context.ts'
 import { unpacked } from '../../backup/decryption.ts'
 import { UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
@@ -133,11 +133,13 @@ async function backUp(
       )
     }
     const isEncrypted = recipients.length > 0
-    const text = options.json
-      ? JSON.stringify({ ...summaryJson(summary), ...(isEncrypted && { recipients }) })
-      : `Backed up ${formatSummary(summary)}${isEncrypted ? `\n${formatRecipients(recipients)}` : ''}`
-    if (!target.isStandardOutput) await write(context.stdout, `${text}\n`)
-    else if (!options.json) await write(context.stderr, `${text}\n`)
+    const result = { ...summaryJson(summary), ...(isEncrypted && { recipients }) }
+    const lines = [
+      `Backed up ${formatSummary(summary)}`,
+      ...(isEncrypted ? [formatRecipients(recipients)] : []),
+    ]
+    if (!target.isStandardOutput) await writeResult(context, options.json, result, ...lines)
+    else if (!options.json) await writeLines(context.stderr, ...lines)
     await printWarnings(summary, context)
   })
 }
@@ -145,10 +147,10 @@ async function backUp(
 async function printWarnings(summary: BackupSummary, { stderr }: CliContext): Promise<void> {
   const { head, meta, checksumsOnly } = summary
   const warning = incompleteWarning(meta.archiveAndStandby, 'the backup')
-  if (warning !== undefined) await write(stderr, `balsa: ${warning}\n`)
+  if (warning !== undefined) await writeLines(stderr, `balsa: ${warning}`)
   const unverified = `the backup's checksums were verified, but not its contents, because the cluster is newer than this command`
   if (checksumsOnly)
-    await write(stderr, `balsa: ${unverified}. Use Balsa ${head.version} to verify or restore it\n`)
+    await writeLines(stderr, `balsa: ${unverified}. Use Balsa ${head.version} to verify or restore it`)
 }
 
 async function copy(
@@ -213,7 +215,6 @@ async function verifyFile(file: string, command: Command, invocation: Invocation
     summary = await readBackup(source, { name })
   }
   checkComplete(summary.meta.archiveAndStandby, name, flags)
-  const text = json ? JSON.stringify(summaryJson(summary)) : `${name} is intact: ${formatSummary(summary)}`
-  await write(context.stdout, `${text}\n`)
+  await writeResult(context, json, summaryJson(summary), `${name} is intact: ${formatSummary(summary)}`)
   await printWarnings(summary, context)
 }

@@ -4,7 +4,7 @@ import type { Command } from 'commander'
 import { fileWriteFailure } from '../../../storage/disk-failure.ts'
 import { PRIVATE_FILE_MODE } from '../../../storage/private-directory.ts'
 import { syncDirectory } from '../../../storage/sync.ts'
-import { type Invocation, print, write } from '../../context.ts'
+import { type Invocation, print, writeLines } from '../../context.ts'
 import { UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
 import { readIdentities } from '../../backup/key-files.ts'
@@ -30,7 +30,7 @@ export function addKeygen(program: Command, { context }: Invocation): void {
       const created = new Date().toISOString().replace(/\.\d+/, '')
       await createKeyFile(file, `# created: ${created}\n# public key: ${recipients[0]!}\n${identities[0]!}\n`)
       const advice = 'Keep a copy in a safe place: without it, nothing can be restored.'
-      if (!json) await write(context.stderr, `Wrote the private key to ${file}. ${advice}\n`)
+      if (!json) await writeLines(context.stderr, `Wrote the private key to ${file}. ${advice}`)
     }
     await print(context.stdout, `${json ? JSON.stringify({ recipients }) : recipients.join('\n')}\n`)
   })

@@ -12,7 +12,7 @@ import { SnapshotError } from '../../../storage/snapshot/snapshot.ts'
 import { withByteCount } from '../../backup/backup-file.ts'
 import { requestBackup } from '../../backup/backup-source.ts'
 import { quote } from '../../input/shell-words.ts'
-import { write, type CliContext, type Invocation } from '../../context.ts'
+import { type CliContext, type Invocation, writeResult } from '../../context.ts'
 import { UsageError } from '../../failure.ts'
 import { globalOptions, type GlobalOptions } from '../../global-options.ts'
 import {
@@ -84,7 +84,7 @@ export function addRecover(program: Command, invocation: Invocation): void {
     const report = await interruptible(context.signals, (signal) =>
       preserveOwnership(flags.data!, () => recover(flags, options, { ...context, signal })),
     )
-    await write(context.stdout, options.json ? `${JSON.stringify(report)}\n` : formatReport(report))
+    await writeResult(context, options.json, report, ...formatReport(report))
     if (!report.done) invocation.exitCode = EXIT_CODES[report.damaged]
   })
 }
@@ -427,10 +427,10 @@ function describeLog({ recovered }: IntactLog): string {
   return `${entries}, term ${hardState.currentTerm}`
 }
 
-function formatReport({ directory, node, damaged, found, meaning, remedy }: Report): string {
+function formatReport({ directory, node, damaged, found, meaning, remedy }: Report): string[] {
   const nodeSuffix = node === null ? '' : `, node ${node}`
   const heading = damaged === 'copy' || damaged === 'leftBehind' ? 'Do not use it' : 'Damaged'
-  const finding = damaged === 'nothing' ? found : `\n${heading}: ${found}`
-  const advice = meaning === '' ? '' : `\nWhat it means: ${meaning}\n\nWhat to do: ${remedy}\n`
-  return `${directory}${nodeSuffix}\n${finding}\n${advice}`
+  const finding = damaged === 'nothing' ? [found] : ['', `${heading}: ${found}`]
+  const advice = meaning === '' ? [] : ['', `What it means: ${meaning}`, '', `What to do: ${remedy}`]
+  return [`${directory}${nodeSuffix}`, ...finding, ...advice]
 }

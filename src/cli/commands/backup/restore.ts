@@ -35,7 +35,7 @@ import {
 } from '../../cluster/cluster-file.ts'
 import { DEFAULT_BASE_PORT, DEFAULT_NODES, layoutCluster } from '../../cluster/layout.ts'
 import { quote } from '../../input/shell-words.ts'
-import { write, type CliContext, type Invocation } from '../../context.ts'
+import { type CliContext, type Invocation, writeResult, writeLines } from '../../context.ts'
 import { unpacked } from '../../backup/decryption.ts'
 import { formerName, parseDirectory, parseRevision, integerParser } from '../../input/option-values.ts'
 import { describeSnapshot, detectFormat } from '../../backup/etcd-snapshot-file.ts'
@@ -95,7 +95,7 @@ interface Plan extends Pick<NewCluster, 'members' | 'nodes'> {
   /** Removes everything that was created, other than the nodes' data. */
   abandon(): void
   /** The next step for the user. */
-  readonly advice: string
+  readonly advice: readonly [sentence: string, command: string]
 }
 
 /** `balsa restore FILE`: creates the data directories of a new cluster from a backup or an archive. */
@@ -196,12 +196,13 @@ async function restore(
       const done = { clusterName, nodes, revision, ...result.json }
       const isProvisional =
         nodes.length < plan.members.length && flags.firstRevision === undefined && !flags.final
-      const description =
-        `Restored ${result.words},\nas the new cluster "${clusterName}", which continues at revision ${revision}${isProvisional ? ' or above' : ''}. ` +
+      const [advice, command] = plan.advice
+      const outcome =
+        `as the new cluster "${clusterName}", which continues at revision ${revision}${isProvisional ? ' or above' : ''}. ` +
         (rootPassword === undefined ? '' : 'Root has the new password. ') +
-        plan.advice
-      await write(context.stdout, `${json ? JSON.stringify(done) : description}\n`)
-      for (const warning of warnings) await write(context.stderr, `balsa: ${warning}\n`)
+        advice
+      await writeResult(context, json, done, `Restored ${result.words},`, outcome, `  ${command}`)
+      for (const warning of warnings) await writeLines(context.stderr, `balsa: ${warning}`)
     }
     if (isArchive(file))
       return restoreFrom(await fromArchive(file, identities, flags, rootHash, context, signal))
@@ -450,7 +451,7 @@ async function planLocal(flags: RestoreFlags, { self, env }: CliContext): Promis
     directory: dir,
     members: nodes.map(({ id }) => id),
     nodes,
-    advice: `To start it:\n  ${ownCommand({ self, env })} cluster start --dir ${quote(flags.dir)}`,
+    advice: ['To start it:', `${ownCommand({ self, env })} cluster start --dir ${quote(flags.dir)}`],
     async finish(clusterName) {
       const layout = layoutCluster({ ...layoutOptions, clusterName })
       writeClusterFile(dir, { clusterName, nodes: layout.map((node) => fileEntry(node, null)) })
@@ -483,9 +484,10 @@ async function planNode(flags: RestoreFlags, { self, env }: CliContext): Promise
     directory: directory.path,
     members,
     nodes: [{ id: node, directory: directory.path }],
-    advice:
-      `Restore the other members from the same ${restorePoint === undefined ? 'file' : 'restore point'}, then start each with:\n` +
-      `  ${ownCommand({ self, env })} serve --id ${quote(node)} --data ${quote(data)} --cluster-name ${quote(clusterName)} --peers …`,
+    advice: [
+      `Restore the other members from the same ${restorePoint === undefined ? 'file' : 'restore point'}, then start each with:`,
+      `${ownCommand({ self, env })} serve --id ${quote(node)} --data ${quote(data)} --cluster-name ${quote(clusterName)} --peers …`,
+    ],
     finish: async () => {},
     abandon: () => directory.discard(),
   }

@@ -4,7 +4,6 @@ import { UnavailableError } from '../../../common/errors.ts'
 import { followStatusOf } from '../../../health/progress.ts'
 import { describeStandby, summaryOf } from '../../../health/summaries.ts'
 import type { Invocation } from '../../context.ts'
-import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { type Call, printResult, requireLeaderStatus, withClient } from '../../with-client.ts'
 import { checkName } from '../../mistakes.ts'
@@ -68,7 +67,7 @@ async function showStatus(call: Call): Promise<number> {
   if (!status.leader || isLeaderLost) throw new UnavailableError(summaryOf(status))
   const follow = followStatusOf(status)
   const text = follow ? describeStandby(follow) : 'This cluster is not following another cluster.'
-  await printResult(call, { follow: follow ?? null }, escapeField(text, call.invocation.context.stdout))
+  await printResult(call, { follow: follow ?? null }, text)
   const isHealthy = follow?.error === '' && !follow.copying && follow.sourceRevision > 0
   return isHealthy ? ExitCode.Ok : ExitCode.Unavailable
 }

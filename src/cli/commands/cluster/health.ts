@@ -3,7 +3,7 @@ import { checkHealth, HealthService, type HealthState } from '../../../client/ad
 import type { TlsOptions } from '../../../client/access/credentials.ts'
 import { ResourceExhaustedError } from '../../../common/errors.ts'
 import { accessAdvice } from '../../output/access-advice.ts'
-import { write, type Invocation } from '../../context.ts'
+import { type Invocation, writeResult, writeLines } from '../../context.ts'
 import { ExitCode } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
 
@@ -29,10 +29,9 @@ export function addHealth(program: Command, invocation: Invocation): void {
     const lines = nodes.map(({ endpoint, state, why }) =>
       why === undefined ? `${endpoint} ${state}` : `${endpoint} ${state} (${why})`,
     )
-    const text = json ? JSON.stringify({ service, nodes }) : lines.join('\n')
-    await write(invocation.context.stdout, `${text}\n`)
+    await writeResult(invocation.context, json, { service, nodes }, ...lines)
     const advice = results.map(({ failure }) => accessAdvice(failure)).find(Boolean)
-    if (advice !== undefined && !json) await write(invocation.context.stderr, `${advice}\n`)
+    if (advice !== undefined && !json) await writeLines(invocation.context.stderr, advice)
     const serving = results.every(({ state }) => state === 'SERVING')
     invocation.exitCode = serving ? ExitCode.Ok : ExitCode.Unavailable
   })

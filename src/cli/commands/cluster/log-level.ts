@@ -32,7 +32,7 @@ export function addLogLevel(program: Command, invocation: Invocation): void {
       if (selected.length === 0)
         throw new UsageError(`unknown node ${node}: expected one of ${all.map(({ id }) => id).join(', ')}`)
       const nodes = await Promise.all(selected.map((each) => queryNode(each, status, level, call.options)))
-      await printResult(call, { nodes }, nodes.map(formatNodeLevel).join('\n'))
+      await printResult(call, { nodes }, ...nodes.map(formatNodeLevel))
       return nodes.some((each) => 'error' in each) ? ExitCode.Unavailable : ExitCode.Ok
     })
   })

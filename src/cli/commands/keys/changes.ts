@@ -2,7 +2,7 @@ import { type Command, Option } from 'commander'
 import type { Change } from '../../../client/calls/results.ts'
 import type { RevisionAtTime } from '../../../client/keys/times.ts'
 import { CompactedError } from '../../../common/errors.ts'
-import { type Invocation, print, write } from '../../context.ts'
+import { type Invocation, print, writeLines } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { parseRevision } from '../../input/option-values.ts'
 import { formatTime, timeOption, warnOfEqualTimes } from '../../input/times.ts'
@@ -17,7 +17,7 @@ import {
   notationOf,
 } from '../../input/values.ts'
 import { warn } from '../../mistakes.ts'
-import { escapeField } from '../../output/escape.ts'
+import { escapeLine } from '../../output/escape.ts'
 import { countKeys, nameKeys } from '../../output/key-names.ts'
 import { formatRevisionTime, jsonRevisionTime } from '../../output/revision-times.ts'
 import { type Call, withClient } from '../../with-client.ts'
@@ -82,7 +82,7 @@ export function addChanges(program: Command, invocation: Invocation): void {
         (error: unknown) => rethrowWithHeldLevel(error, call),
       )
       if (!hasChanges && !call.options.json)
-        await write(invocation.context.stderr, 'balsa: no matching changes\n')
+        await writeLines(invocation.context.stderr, 'balsa: no matching changes')
       return ExitCode.Ok
     })
   })
@@ -180,7 +180,7 @@ function formatText({ time, revision, key, previous, entry }: Change, notation: 
     entry === undefined ? '(deleted)' : display(entry.value, notation),
   ]
   // Escape even when piped: a tab in the old value would look like the start of the new one.
-  return fields.map((field) => escapeField(field, { isTTY: true })).join('\t')
+  return fields.map((field) => escapeLine(field)).join('\t')
 }
 
 /** Prints nothing until it has read all changes, so that an error cannot feed half an undo to a pipe. */
@@ -213,6 +213,6 @@ async function printUndo(changes: AsyncIterable<Change>, flags: ChangesFlags, ca
       : `revisions ${first.revision} to ${last.revision}`
   const advice = keys > 0 ? '; apply this output with `balsa import`' : ''
   if (!call.options.json)
-    await write(context.stderr, `undoing ${revisions} would change ${countKeys(keys)}${advice}\n`)
+    await writeLines(context.stderr, `undoing ${revisions} would change ${countKeys(keys)}${advice}`)
   return true
 }

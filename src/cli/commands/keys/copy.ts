@@ -1,8 +1,7 @@
 import type { Writable } from 'node:stream'
 import type { Command } from 'commander'
-import { write, type Invocation } from '../../context.ts'
+import { type Invocation, writeLines } from '../../context.ts'
 import { TextArgument } from '../../command-line.ts'
-import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UnfinishedError, AlreadyExistsError, UsageError } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
 import { printExitReason, printResult, withClient, type Call } from '../../with-client.ts'
@@ -83,7 +82,7 @@ function configureRelocation(command: Command, invocation: Invocation, verbs: Ve
     )
   addNotationOptions(command).action(async (from: string, to: string, flags: CopyFlags) => {
     const notation = notationOf(flags)
-    const formatKey = (key: Uint8Array) => escapeField(display(key, notation), invocation.context.stderr)
+    const formatKey = (key: Uint8Array) => display(key, notation)
     const mapper = new PrefixMapper(decode(from, notation), decode(to, notation), formatKey)
     const written: Totals = { ...ZERO_TOTALS }
     try {
@@ -118,9 +117,9 @@ async function relocate(relocator: Relocator, call: Call, { doing }: Verbs, writ
   written.revision = found.revision
   if (found.keys === 0) return
   if (found.parts > 1 && !call.options.json)
-    await write(
+    await writeLines(
       stderr,
-      `${doing} ${formatKeyCount(found.keys)} in batches: they do not fit in one transaction\n`,
+      `${doing} ${formatKeyCount(found.keys)} in batches: they do not fit in one transaction`,
     )
   await accumulate(relocator.write(found.revision, found.parts === 1), written, stderr, doing, found.bytes)
 }

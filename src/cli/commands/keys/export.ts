@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { openBackupTarget, type BackupTarget } from '../../backup/backup-target.ts'
-import { write, type Invocation } from '../../context.ts'
+import { type Invocation, writeLines } from '../../context.ts'
 import { ExitCode } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
 import { showProgress } from '../../output/progress.ts'
@@ -31,7 +31,7 @@ export function addExport(program: Command, invocation: Invocation): void {
         const readOptions = { ...callOptions(call.options), ...(await asOf(flags, call)).readOptions }
         const target = await openBackupTarget(name, invocation.context, { force, signal })
         const keys = await exportTo(target, prefix, readOptions, flags, call)
-        await write(invocation.context.stderr, `exported ${keys} ${keys === 1 ? 'key' : 'keys'}\n`)
+        await writeLines(invocation.context.stderr, `exported ${keys} ${keys === 1 ? 'key' : 'keys'}`)
         return ExitCode.Ok
       })
     },

@@ -2,7 +2,7 @@ import { stat } from 'node:fs/promises'
 import { type Command, Option } from 'commander'
 import { BalsaError } from '../../../common/errors.ts'
 import { TextError } from '../../../common/text.ts'
-import { type Invocation, print, write } from '../../context.ts'
+import { type Invocation, print, writeLines } from '../../context.ts'
 import { escapeField } from '../../output/escape.ts'
 import { ExitCode, ImportError, UsageError } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
@@ -63,7 +63,7 @@ export function addImport(program: Command, invocation: Invocation): void {
           const summary = await importFile(path, flags, call, stats).finally(() =>
             madePermanent.print(invocation.context),
           )
-          await write(invocation.context.stderr, `${summary}\n`)
+          await writeLines(invocation.context.stderr, summary)
           return ExitCode.Ok
         })
       } catch (error) {
@@ -81,9 +81,12 @@ async function importFile(
 ): Promise<string> {
   const { context } = call.invocation
   const warn = (message: string): void =>
-    void write(context.stderr, `balsa: warning: ${sourceName(path)}: ${message}\n`)
+    void writeLines(context.stderr, `balsa: warning: ${sourceName(path)}: ${message}`)
   const onDetected = (format: string): void =>
-    void write(context.stderr, `balsa: reading ${sourceName(path)} as ${format}, and decoding its base64\n`)
+    void writeLines(
+      context.stderr,
+      `balsa: reading ${sourceName(path)} as ${format}, and decoding its base64`,
+    )
   using progress = flags.dryRun ? undefined : showProgress(context.stderr, 'importing', 0)
   let bytes = 0
 

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import { BalsaError, PermissionDeniedError } from '../../../common/errors.ts'
-import { type Invocation, print, write } from '../../context.ts'
+import { type Invocation, print } from '../../context.ts'
 import { escapeField } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
@@ -74,7 +74,10 @@ async function show(call: Call, leaseId: LeaseId, notation: Notation): Promise<n
     ...keys.map((key) => escapeField(display(key, notation), call.invocation.context.stdout)),
   ]
   const result = { lease: { ...lease, keys: keys.map((key) => jsonKey(key, notation)) } }
-  await printResult(call, result, lines.join('\n'))
+  await print(
+    call.invocation.context.stdout,
+    `${call.options.json ? JSON.stringify(result) : lines.join('\n')}\n`,
+  )
   return ExitCode.Ok
 }
 
@@ -96,8 +99,7 @@ async function revoke(call: Call, leaseId: LeaseId): Promise<number> {
   if (!result.revoked) return reportNotFound(call, leaseId, result)
   const output = { ...result, keys: keys?.map((key) => jsonKey(key, 'utf8')) ?? null }
   await printResult(call, output, `revoked (revision ${result.revision})`)
-  const { stderr } = call.invocation.context
-  if (!call.options.json) await write(stderr, `balsa: ${escapeField(deletionNote(keys), stderr)}\n`)
+  await printExitReason(call, deletionNote(keys))
   return ExitCode.Ok
 }
 

@@ -4,7 +4,7 @@ import type { QueueOptions } from '../../../client/locks/queue.ts'
 import { ownerOfDetails } from '../../../client/jobs/admin.ts'
 import { MAX_LISTED } from '../../../client/admin/inspection.ts'
 import { BalsaError, JobNotRecordedError, LockLostError } from '../../../common/errors.ts'
-import { type Invocation, write } from '../../context.ts'
+import { type Invocation, writeLines, writeRaw } from '../../context.ts'
 import { durationOption, integerParser, parseCount, MAX_TTL_DAYS } from '../../input/option-values.ts'
 import {
   ExitCode,
@@ -288,7 +288,7 @@ function queueLogger({ context }: Invocation): Logger {
     const isAboutQueue = 'lock' in fields || 'election' in fields
     if (!isAboutQueue || performance.now() - reportedAt < REPORT_INTERVAL_MS) return
     reportedAt = performance.now()
-    void write(context.stderr, `balsa: ${message}: ${explain(fields.err).message}\n`)
+    void writeLines(context.stderr, `balsa: ${message}: ${explain(fields.err).message}`)
   }
   const ignore = (): void => {}
   return { debug: ignore, info: ignore, warn, error: ignore }
@@ -383,7 +383,7 @@ function reportRun(call: Call, failure: Failure, result: string): Promise<number
 
 /** Prints a failure and resolves to its exit code. If it were thrown, an earlier signal or outage would replace it. */
 async function report({ invocation, options }: Call, failure: Failure): Promise<number> {
-  await write(invocation.context.stderr, formatFailure(failure, options.json))
+  await writeRaw(invocation.context.stderr, formatFailure(failure, options.json))
   return failure.exitCode
 }
 

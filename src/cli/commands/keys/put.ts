@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander'
-import { type Invocation, write } from '../../context.ts'
+import { type Invocation, writeLines } from '../../context.ts'
 import { durationOption, MAX_TTL_DAYS } from '../../input/option-values.ts'
 import { TextArgument } from '../../command-line.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
@@ -65,7 +65,7 @@ export function addPut(program: Command, invocation: Invocation): void {
         await printResult(call, result, text)
         // An unquoted value, or Redis's `EX 60`, creates unintended pairs.
         if (pairs.length > 1 && !call.options.json)
-          await write(invocation.context.stderr, `balsa: wrote ${pairs.length} keys\n`)
+          await writeLines(invocation.context.stderr, `balsa: wrote ${pairs.length} keys`)
         return ExitCode.Ok
       }
       if (fast) {

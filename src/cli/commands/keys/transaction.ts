@@ -2,10 +2,10 @@ import type { Command } from 'commander'
 import type { TransactionBody } from '../../../client/keys/transaction.ts'
 import { parseJson } from '../../../common/json.ts'
 import { TextError } from '../../../common/text.ts'
-import type { Invocation } from '../../context.ts'
+import { type Invocation, write } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
-import { printExitReason, printResult, withClient } from '../../with-client.ts'
+import { printExitReason, withClient } from '../../with-client.ts'
 import { readText } from '../../input/text-input.ts'
 
 /** `balsa transaction JSON`: runs `client.transaction`. Exits with 1 if a condition fails. */
@@ -21,7 +21,10 @@ export function addTransaction(program: Command, invocation: Invocation): void {
     const body = parseBody(arg === '-' ? await readText(arg, invocation.context) : arg)
     await withClient(command, invocation, async (call) => {
       const result = await call.client.transaction(body, callOptions(call.options))
-      await printResult(call, result, JSON.stringify(result, undefined, 2))
+      await write(
+        invocation.context.stdout,
+        `${JSON.stringify(result, undefined, call.options.json ? 0 : 2)}\n`,
+      )
       if (result.succeeded) return ExitCode.Ok
       await printExitReason(call, 'a condition failed, so the "else" branch ran')
       return ExitCode.NotFound

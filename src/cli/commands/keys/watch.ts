@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander'
 import type { Change } from '../../../client/calls/results.ts'
-import { type CliContext, type Invocation, print, write } from '../../context.ts'
+import { type CliContext, type Invocation, print, writeLines } from '../../context.ts'
 import { parseRevision } from '../../input/option-values.ts'
 import { type Destination, escapeField } from '../../output/escape.ts'
 import { ExitCode, UnfinishedError, UsageError } from '../../failure.ts'
@@ -100,7 +100,7 @@ async function runForEach(
       const cause =
         signal === undefined ? `the command exited with code ${exitCode}` : `interrupted by ${signal}`
       // Rerunning the command from this revision misses no change.
-      await write(context.stderr, `balsa: ${cause}; resume with --from-revision ${lastRevision}\n`)
+      await writeLines(context.stderr, `balsa: ${cause}; resume with --from-revision ${lastRevision}`)
       return exitCode || new InterruptedError(signal!).exitCode
     }
     return ExitCode.Ok

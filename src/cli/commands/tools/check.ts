@@ -14,7 +14,7 @@ import {
   renderText,
   type Window,
 } from '../../../tools/check/index.ts'
-import { write, type Invocation } from '../../context.ts'
+import { type Invocation, writeResult } from '../../context.ts'
 import { parseCount } from '../../input/option-values.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { globalOptions } from '../../global-options.ts'
@@ -65,7 +65,12 @@ export function addCheck(program: Command, invocation: Invocation): void {
     if (html !== undefined)
       await withFileErrors(html, () => writeFile(html, renderHtml(result, { title: file })))
     const { json } = globalOptions(command, invocation.context.env)
-    await write(invocation.context.stdout, json ? `${JSON.stringify(asJson(result))}\n` : renderText(result))
+    await writeResult(
+      invocation.context,
+      json,
+      asJson(result),
+      ...renderText(result).split('\n').slice(0, -1),
+    )
     invocation.exitCode = result.verdict === 'linearizable' ? ExitCode.Ok : ExitCode.NotFound
   })
 }

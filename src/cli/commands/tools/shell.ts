@@ -7,7 +7,7 @@ import { ReadStream } from 'node:tty'
 import { isDeepStrictEqual } from 'node:util'
 import { homeDirectory } from '../../../config/shell-path.ts'
 import { candidatesFor, filesFor } from '../../completion/candidates.ts'
-import { write, type CliClient, type CliContext } from '../../context.ts'
+import { write, type CliClient, type CliContext, writeRaw } from '../../context.ts'
 import { ExitCode, explain, formatFailure, UsageError } from '../../failure.ts'
 import { globalOptions, type GlobalOptions } from '../../global-options.ts'
 import { type AddCommand, addCommands, type Commands, newProgram, run } from '../../run.ts'
@@ -147,7 +147,7 @@ class Shell {
       return await run(args, await this.#lineContext(), this.#commands, this.#lineProgram())
     } catch (error) {
       const failure = explain(error)
-      await write(this.#context.stderr, formatFailure(failure, json))
+      await writeRaw(this.#context.stderr, formatFailure(failure, json))
       return failure.exitCode
     }
   }

@@ -129,6 +129,17 @@ export function looksLikeRecord(text: string): boolean {
   return 'key' in fields && ('value' in fields || formatOf(fields) !== 'balsa')
 }
 
+/** Whether such an object has more than a key and a value to show for it. */
+export function isMarkedAsRecord(text: string): boolean {
+  const fields = tryParse(text)
+  return (
+    !('key' in fields) ||
+    'modRevision' in fields ||
+    fields.encoding !== undefined ||
+    formatOf(fields) !== 'balsa'
+  )
+}
+
 /** Importing a line of `balsa changes --json` would repeat the change that its user probably wants to undo. */
 function isListedChange(fields: Fields): boolean {
   return ['type', 'encoding', 'revision', 'time', 'previous'].every((name) => name in fields)

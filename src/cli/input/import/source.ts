@@ -5,8 +5,9 @@ import { UsageError } from '../../failure.ts'
 import { sourceName, textChunks, utf8OrLatin1 } from '../text-input.ts'
 import { envItems } from './env.ts'
 import { type Item, lineError, type Warn } from './item.ts'
-import { isEnvelope, looksLikeRecord, recordItems } from './records.ts'
+import { isEnvelope, looksLikeRecord, recordItems, isMarkedAsRecord } from './records.ts'
 import { propertiesItems } from './properties.ts'
+import { readLeadingComments } from './leading-comments.ts'
 
 /** The values of `--format`. */
 export const FORMATS = ['balsa', 'consul', 'etcd', 'json', 'yaml', 'env', 'properties'] as const
@@ -49,22 +50,25 @@ export async function* readItems(
     ? utf8OrLatin1(path, context, 2 * MAX_SETTINGS_LENGTH)
     : textChunks(path, context)
   try {
-    const head: string[] = []
-    const format = explicitFormat ?? (await detectFormat(path, source, head))
-    const chunks = (async function* () {
+    const { comments, rest } = await readLeadingComments(source)
+    const head = [rest]
+    const format = explicitFormat ?? (await detectFormat(path, source, head, comments.trim() !== ''))
+    const chunksAfter = async function* (top: string): AsyncIterable<string> {
+      yield top
       yield* head
       yield* source
-    })()
+    }
     if (document !== undefined && format !== 'yaml') throw new UsageError('--document applies only to YAML')
     let items: AsyncIterable<Item> | Item[]
     if (format === 'json' || format === 'yaml' || format === 'env' || format === 'properties') {
-      items = await settingsItems(chunks, format, warn, document)
+      items = await settingsItems(chunksAfter(comments), format, warn, document)
       if (prefix === undefined)
         throw new UsageError(
           `${sourceName(path)} contains settings: pass --prefix, such as --prefix app/, or --prefix "" for none`,
         )
     } else {
-      items = recordItems(chunks, format, warn, onDetected)
+      // The line breaks keep the line numbers right.
+      items = recordItems(chunksAfter(comments.replaceAll(/[^\n]/g, '')), format, warn, onDetected)
     }
     const start = Buffer.from(prefix ?? '')
     for await (const item of items) {
@@ -76,24 +80,38 @@ export async function* readItems(
   }
 }
 
-/** Returns undefined for records, regardless of the file name. Appends the text that it consumes to `head`. */
+/**
+ * Returns undefined for records, regardless of the file name.
+ *
+ * @param head the text so far, to which the text that this function consumes is appended
+ */
 async function detectFormat(
   path: string,
   source: AsyncIterator<string>,
   head: string[],
+  hasComments: boolean,
 ): Promise<SettingsFormat | undefined> {
   const format = formatOfName(basename(path).toLowerCase())
   if (format === undefined) return undefined
+  const isArray = head[0]!.startsWith('[')
   const splitter = new JsonSplitter(isEnvelope)
-  for (;;) {
-    const next = await source.next()
-    if (!next.done) head.push(next.value)
-    const [first] = next.done ? splitter.end() : splitter.split(next.value)
-    if (first === undefined && !next.done) continue
-    if (first === undefined || looksLikeRecord(first.text)) return undefined
-    // An array is more likely a list of malformed records than settings.
-    return format === 'json' && head.join('').trimStart().startsWith('[') ? undefined : format
+  const parts = splitter.split(head[0]!)
+  const partAt = async (index: number): Promise<string | undefined> => {
+    while (parts.length <= index) {
+      const next = await source.next()
+      if (next.done) return [...parts, ...splitter.end()][index]?.text
+      head.push(next.value)
+      for (const part of splitter.split(next.value)) parts.push(part)
+    }
+    return parts[index]!.text
   }
+  const first = await partAt(0)
+  if (first === undefined) return hasComments && !isArray ? format : undefined
+  // An array is more likely a list of malformed records than settings.
+  if (!looksLikeRecord(first)) return format === 'json' && isArray && !hasComments ? undefined : format
+  // Settings have comments more often than exports do, and may well be named "key" and "value".
+  const mayBeSettings = hasComments && !isArray && !isMarkedAsRecord(first)
+  return mayBeSettings && !looksLikeRecord((await partAt(1)) ?? '') ? format : undefined
 }
 
 function formatOfName(name: string): SettingsFormat | undefined {

@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process'
 import { FaultsError } from '../faults-error.ts'
+import { multilineError } from '../../../common/error-lines.ts'
 
 /** Identifies a running Compose project, as the flags of `docker compose` do. */
 export interface ComposeOptions {
@@ -140,7 +141,8 @@ const runCommand: RunCommand = (program, args, input = '') =>
     const stderr: Buffer[] = []
     child.stdout.on('data', (chunk: Buffer) => stdout.push(chunk))
     child.stderr.on('data', (chunk: Buffer) => stderr.push(chunk))
-    const fail = (reason: string) => reject(new FaultsError(`${[program, ...args].join(' ')}: ${reason}`))
+    const fail = (reason: string) =>
+      reject(multilineError(FaultsError, `${[program, ...args].join(' ')}: ${reason}`.split('\n')))
     child.on('error', (error) => fail(error.message))
     child.on('close', (code, signal) => {
       if (code === 0) return resolve(Buffer.concat(stdout).toString())
