@@ -133,7 +133,9 @@ export interface AcquiredTurn {
 }
 
 export function keyGoneError(key: string): AbortedError {
-  return new AbortedError(`the key ${key} was deleted or replaced, or its lease was revoked or has expired`)
+  return new AbortedError(
+    `the key ${JSON.stringify(key)} was deleted or replaced, or its lease was revoked or has expired`,
+  )
 }
 
 /**
