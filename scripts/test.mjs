@@ -19,6 +19,7 @@ Runs the test files whose path contains a PATH, such as test/raft or election.
 
 Options:
   --slow             run the *${SLOW_SUFFIX} files instead, which otherwise run only when named
+  --except PATHS     leave out the files whose path contains one of these, separated by commas
   --grep PATTERN     run only tests whose name matches this regular expression
   --timeout SECONDS  time limit per file (default: ${TIMEOUT_S})
   --grpc-js          run the client library on grpc-js, in the tests' own processes
@@ -62,6 +63,7 @@ export async function main(root, argv) {
 /**
  * @typedef {object} Options
  * @property {string[]} paths
+ * @property {string[]} except
  * @property {string | undefined} grep
  * @property {number} timeoutMs
  * @property {boolean} slow
@@ -79,6 +81,7 @@ function parse(argv) {
       args: argv,
       allowPositionals: true,
       options: {
+        except: { type: 'string', default: '' },
         grep: { type: 'string' },
         timeout: { type: 'string', default: String(TIMEOUT_S) },
         slow: { type: 'boolean', default: false },
@@ -92,6 +95,7 @@ function parse(argv) {
     if (values.help) return void console.log(USAGE)
     return {
       paths: positionals,
+      except: values.except.split(',').filter(Boolean),
       grep: values.grep,
       timeoutMs: seconds * 1000,
       slow: values.slow,

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { filesAt } from './checks/change.mjs'
 import { isCode } from './checks/imports.mjs'
-import { orExit } from './checks/plan.mjs'
+import { orExit } from './checks/usage.mjs'
 import { RUN_TYPESCRIPT } from './lib/typescript.mjs'
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)))

@@ -9,7 +9,7 @@ permissions:
   contents: read
 
 concurrency:
-  # A push checks only its own commits, so the next push must not cancel it.
+  # Each push to main gets a result of its own.
   group: gate-${{ github.event.pull_request.number || github.sha }}
   cancel-in-progress: true
 
@@ -20,12 +20,10 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # The gate compares with the base, and some checks build earlier releases.
+          # Some checks build earlier releases.
           fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
           node-version: 24
       # Root installs packages and mounts disk images.
       - run: sudo --preserve-env env "PATH=$PATH" bash .ci/run
-        env:
-          CHECK_BASE: ${{ github.event.pull_request.base.sha || github.event.before }}

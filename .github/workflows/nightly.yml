@@ -9,12 +9,14 @@ permissions:
   contents: read
 
 jobs:
-  all:
+  group:
     runs-on: ubuntu-24.04
-    timeout-minutes: 350
+    timeout-minutes: 180
     strategy:
       fail-fast: false
       matrix:
+        # The Kubernetes lab needs Debian 12 and cgroup v1, which these runners lack.
+        group: [gate, consensus, disk, client, load, etcd, shipping]
         node: ['24', '20.19.0', '22', '26']
     steps:
       - uses: actions/checkout@v5
@@ -25,15 +27,14 @@ jobs:
         with:
           node-version: 24
       - uses: mamba-org/setup-micromamba@v2
-      # Root installs packages and mounts disk images. The exclusions are generated from scripts/checks/table.mjs:
-      # UPDATE_GOLDEN=1 npm test -- test/scripts/checks
+      # Root installs packages and mounts disk images.
       - run: >-
-          sudo --preserve-env env "PATH=$PATH" npm run campaign -- all --node ${{ matrix.node }}
-          --skip kubernetes,kubernetes-rollouts,kubernetes-restores,kubernetes-token-rotation --allow-skips test,compat,bare-machine,wine
+          sudo --preserve-env env "PATH=$PATH"
+          npm run campaign -- all --group ${{ matrix.group }} --node ${{ matrix.node }}
       - if: always()
         uses: actions/upload-artifact@v4
         with:
-          name: report-${{ matrix.node }}
+          name: report-${{ matrix.group }}-${{ matrix.node }}
           path: .cache/checks
           include-hidden-files: true
 

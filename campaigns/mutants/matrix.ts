@@ -5,7 +5,7 @@ import { filesOf } from '../../scripts/checks/change.mjs'
 import { provide } from '../../scripts/checks/needs.mjs'
 import { commandOf } from '../../scripts/checks/runner.mjs'
 import { hasTimedOut, type Outcome, runStep } from '../../scripts/checks/step.mjs'
-import { type Check, timeoutOf } from '../../scripts/checks/table.mjs'
+import type { Check } from '../../scripts/checks/table.mjs'
 import { commitOf } from '../../scripts/lib/setup.mjs'
 import type { Mutant } from './mutant.ts'
 import { SourceLocator } from './source-locator.ts'
@@ -52,7 +52,7 @@ export async function recordMatrix(
 
   for (const check of checks) {
     print(`running ${check.name} on the unchanged source…`)
-    requirePass(`${check.name} on the unchanged source`, await run(commandOf(check), timeoutOf(check)))
+    requirePass(`${check.name} on the unchanged source`, await run(commandOf(check), check.timeoutSeconds))
   }
   mkdirSync(dirname(file), { recursive: true })
   const trials: Trial[] = []
@@ -61,7 +61,7 @@ export async function recordMatrix(
     // Otherwise a build that fails would count as a catch.
     requirePass(`the build of ${name}`, await run('node scripts/bootstrap.mjs', BUILD_SECONDS))
     for (const check of checks) {
-      const outcome = await run(commandOf(check), timeoutOf(check))
+      const outcome = await run(commandOf(check), check.timeoutSeconds)
       const result = resultOf(outcome)
       trials.push({
         mutant: name,

@@ -4,11 +4,11 @@ import { randomInt } from 'node:crypto'
 import { appendFileSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { Command, InvalidArgumentError, Option } from 'commander'
-import { TESTED_NODES as NODES } from '../lib/node-versions.mjs'
+import { SHIPPED_MAJOR, TESTED_NODES as NODES } from '../lib/node-versions.mjs'
 import { provide, provideNode, ROOT } from './needs.mjs'
-import { hasPassed, readReport, statusOf, writeReport } from './report.mjs'
+import { hasPassed, isInterrupted, minutesOf, readReport, statusOf, writeReport } from './report.mjs'
 import { countsOf, runStep, skippedOutcome } from './step.mjs'
-import { CHECKS, findCheck, parseChecks, secondsOf, timeoutOf } from './table.mjs'
+import { CHECKS, checksOf, findCheck, GROUPS, namesOf, parseChecks } from './table.mjs'
 
 /** @typedef {import('./report.mjs').Entry} Entry */
 
@@ -18,6 +18,12 @@ const program = new Command('npm run campaign -- all')
   .description(
     `Run every check with a fresh seed, on Node.js ${NODES.join(', ')}, and write a report. Takes hours.`,
   )
+  .addOption(
+    new Option(
+      '--group <name>',
+      `run one group, on Node.js ${SHIPPED_MAJOR}; an interrupted run of this commit continues`,
+    ).choices(GROUPS),
+  )
   .option('--resume', 'continue the last run with the checks that have not passed')
   .option('--only <names>', 'run only these checks, in this order', parseNames)
   .option('--skip <names>', 'do not run these checks', parseNames, [])
@@ -26,24 +32,33 @@ const program = new Command('npm run campaign -- all')
   .addOption(
     new Option('--seed <n>', 'repeat the run with this seed').argParser(parseSeed).conflicts('resume'),
   )
-  .option('--dir <dir>', 'directory for the report and the logs', join('.cache', 'checks'))
-  .addHelpText('after', `\nNames are separated by commas: ${CHECKS.map(({ name }) => name).join(', ')}`)
+  .option('--dir <dir>', 'directory for the report and the logs (default: .cache/checks, or GROUP in it)')
+  .addHelpText(
+    'after',
+    ['', 'Names are separated by commas:', ...GROUPS.map((it) => `  ${it}: ${namesOf(checksOf(it))}`)].join(
+      '\n',
+    ),
+  )
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
 
-/** @type {{ resume?: true, only?: string[], skip: string[], allowSkips: string[], node?: string, seed?: number, dir: string }} */
+/** @type {{ group?: import('./table.mjs').Group, resume?: true, only?: string[], skip: string[], allowSkips: string[], node?: string, seed?: number, dir?: string }} */
 const options = program.parse().opts()
-const dir = resolve(ROOT, options.dir)
+const { group } = options
+const dir = resolve(ROOT, options.dir ?? join('.cache', 'checks', group ?? ''))
+const checks = group === undefined ? CHECKS : checksOf(group)
+const stranger = options.only?.find((name) => !checks.some((check) => check.name === name))
+if (stranger !== undefined) program.error(`${stranger} is not in the group ${group}: omit --group`)
 const earlier = options.resume
   ? (readReport(dir) ?? program.error(`there is no run to resume in ${dir}`))
-  : undefined
+  : interruptedRun()
 const seed = earlier?.seed ?? options.seed ?? randomInt(1_000_000, 1_000_000_000)
 const report = {
   startedAt: earlier?.startedAt ?? new Date().toISOString(),
   seed,
-  entries: NODES.flatMap(entriesOn),
+  entries: (group === undefined ? NODES : [options.node ?? SHIPPED_MAJOR]).flatMap(entriesOn),
 }
 
-const open = report.entries.filter((entry) => statusOf(entry) !== 'passed')
+const open = report.entries.filter((entry) => !isDone(entry))
 const rankOf = (/** @type {Entry} */ { name }) => options.only?.indexOf(name) ?? 0
 const queue = open
   .filter(isChosen)
@@ -61,12 +76,10 @@ for (const entry of open) {
 }
 mkdirSync(dir, { recursive: true })
 writeReport(dir, report)
+if (earlier !== undefined) console.log(`continuing the run of ${earlier.startedAt}`)
 console.log(`seed ${seed}; the report and the logs are in ${dir}`)
 for (const [i, entry] of queue.entries()) {
-  const minutes = Math.ceil(secondsOf(queue.slice(i).map(checkOf)) / 60)
-  console.log(
-    `\n[${i + 1}/${queue.length}, about ${minutes} min left] ${entry.name} on Node.js ${entry.node}: ${entry.command}`,
-  )
+  console.log(`\n[${i + 1}/${queue.length}] ${entry.name} on Node.js ${entry.node}: ${entry.command}`)
   const result = (entry.result = await run(entry))
   writeReport(dir, report)
   console.log(`${statusOf(entry)} in ${result.seconds} s`)
@@ -78,26 +91,48 @@ for (const entry of report.entries)
     console.log(`${statusOf(entry)}: ${entry.name} on Node.js ${entry.node}`)
 if (!hasPassed(report))
   console.log('A skip fails the run unless --skip or --allow-skips names the check. To try again: --resume')
-console.log(`report: ${join(dir, 'report.md')}`)
+console.log(`${minutesOf(report)} minutes; report: ${join(dir, 'report.md')}`)
 console.log(countsOf(report.entries.flatMap(({ result }) => result ?? [])))
 process.exitCode = hasPassed(report) ? 0 : 1
 
+/** The group's last run, if it was interrupted and nothing has changed since. */
+function interruptedRun() {
+  const last = group === undefined || options.seed !== undefined ? undefined : readReport(dir)
+  return last !== undefined && isInterrupted(last, currentCommit()) ? last : undefined
+}
+
+/**
+ * `--resume` repeats a check that has skipped a part, because what it lacked may be there by now.
+ *
+ * @param {Entry} entry
+ */
+function isDone(entry) {
+  const hasRun = Boolean(entry.result?.commit)
+  return (
+    statusOf(entry) === 'passed' || (!options.resume && hasRun && statusOf(entry) === 'skipped on request')
+  )
+}
+
+function currentCommit() {
+  return outputOf('git', ['describe', '--always', '--dirty', '--abbrev=8', '--exclude=*'], process.env)
+}
+
 /**
  * @param {string} node
- * @param {number} index
  * @returns {Entry[]}
  */
-function entriesOn(node, index) {
-  return CHECKS.filter(({ usesOwnNode }) => index === 0 || !usesOwnNode).map(
-    ({ name, command: template }) => {
+function entriesOn(node) {
+  const index = NODES.indexOf(node)
+  return checks
+    .filter(({ usesOwnNode }) => index === 0 || !usesOwnNode)
+    .map(({ name, command: template }) => {
       // The simulator's runs are the same on every version, so each version gets seeds of its own.
       const command = template.replace('SEED', `${seed + 100_000 * index}`)
       const before = earlier?.entries.find(
         (it) => it.name === name && it.node === node && it.command === command,
       )
       return before ?? { name, node, command }
-    },
-  )
+    })
 }
 
 /** @param {Entry} entry */
@@ -107,27 +142,18 @@ function isChosen({ name, node }) {
   )
 }
 
-/** @param {Entry} entry */
-function checkOf({ name }) {
-  return /** @type {import('./table.mjs').Check} */ (findCheck(name))
-}
-
 /**
  * @param {Entry} entry
  * @returns {Promise<import('./report.mjs').Result>}
  */
 async function run(entry) {
   const { name, node, command } = entry
-  const commit = outputOf(
-    'git',
-    ['describe', '--always', '--dirty', '--abbrev=8', '--exclude=*'],
-    process.env,
-  )
-  const context = { commit, isSkipAllowed: options.allowSkips.includes(name) }
+  const check = /** @type {import('./table.mjs').Check} */ (findCheck(name))
+  const isSkipAllowed = options.allowSkips.includes(name) || (group !== undefined && check.maySkip)
+  const context = { commit: currentCommit(), isSkipAllowed }
   const nodeEnv = provideNode(node)
   if (nodeEnv === undefined)
     return { ...skippedOutcome(`Node.js ${node} cannot be installed`), ...context, nodeVersion: '' }
-  const check = checkOf(entry)
   const env = provide(check.needs, nodeEnv)
   const log = join(dir, `${name}-${node}.log`)
   writeFileSync(log, '')
@@ -137,7 +163,7 @@ async function run(entry) {
     latest = line.trim() || latest
   }
   const progress = setInterval(() => console.log(`  … ${latest.slice(0, 160)}`), PROGRESS_MS)
-  const outcome = await runStep(command, { env, limitSeconds: timeoutOf(check), onLine })
+  const outcome = await runStep(command, { env, limitSeconds: check.timeoutSeconds, onLine })
   clearInterval(progress)
   return { ...outcome, ...context, nodeVersion: outputOf('node', ['--version'], env) }
 }

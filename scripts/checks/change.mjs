@@ -5,10 +5,9 @@ import { join, relative, resolve, sep } from 'node:path'
 
 /**
  * @typedef {object} Change
- * @property {string[]} files relative to the root; a renamed file appears under both names
- * @property {boolean} isKnown false without a base, in which case `files` has only what is not committed
+ * @property {string[]} files relative to the root; a renamed file appears under both names. Without a base, it has only
+ *   what is not committed.
  * @property {string} description
- * @property {string} [base] the commit that the files were compared with
  */
 
 const NEVER_LISTED = /(^|\/)(\.git|node_modules)$/
@@ -17,26 +16,24 @@ const NEVER_LISTED = /(^|\/)(\.git|node_modules)$/
 const DEFAULT_BASES = ['@{upstream}', 'origin/HEAD', 'main']
 
 /**
- * Throws if `paths` or `base` name something that does not exist. A wrong `ciBase` only leaves the base unknown, because
- * CI systems name a missing commit after the first push to a branch, or a forced one.
+ * Throws if `paths` or `base` name something that does not exist.
  *
  * @param {string} root
- * @param {{ paths?: readonly string[], base?: string, ciBase?: string }} options the paths are absolute
+ * @param {{ paths?: readonly string[], base?: string }} options the paths are absolute
  * @returns {Change}
  */
-export function findChange(root, { paths = [], base, ciBase }) {
+export function findChange(root, { paths = [], base }) {
   if (paths.length > 0) {
     if (base !== undefined) throw new Error('give either paths or --base, not both')
     const files = filesAt(root, paths)
-    return { files, isKnown: true, description: `${countOf(files, 'file')} named` }
+    return { files, description: `${countOf(files, 'file')} named` }
   }
   const head = commitOf(root, 'HEAD')
   if (head === undefined) {
     if (base !== undefined) throw new Error('--base needs a git repository; name the changed paths instead')
     return unknownChange('git finds no commit here', [])
   }
-  const named = base ?? (ciBase || undefined)
-  const ref = named ?? DEFAULT_BASES.find((it) => commitOf(root, it) !== undefined)
+  const ref = base ?? DEFAULT_BASES.find((it) => commitOf(root, it) !== undefined)
   if (ref === undefined) return unknownChange('this branch has no upstream', changedSince(root, head))
   const mergeBase = git(root, ['merge-base', '--end-of-options', ref, head])?.trim()
   if (mergeBase === undefined) {
@@ -45,11 +42,8 @@ export function findChange(root, { paths = [], base, ciBase }) {
     return unknownChange(problem, changedSince(root, head))
   }
   const files = changedSince(root, mergeBase)
-  // A fresh clone cannot tell which of its commits are new.
-  if (named === undefined && mergeBase === head && files.length === 0)
-    return unknownChange(`${ref} already has everything in this tree`, [])
   const description = `${countOf(files, 'file')} changed since ${mergeBase.slice(0, 8)}, the merge base with ${ref}`
-  return { files, isKnown: true, description, base: mergeBase }
+  return { files, description }
 }
 
 /**
@@ -95,8 +89,10 @@ export function filesAt(root, paths) {
 
 /** @type {(reason: string, files: string[]) => Change} */
 function unknownChange(reason, files) {
-  const description = `no known base: ${reason}. Falling back to the share; to name a base, use --base REF`
-  return { files, isKnown: false, description }
+  return {
+    files,
+    description: `no known base: ${reason}. Name one with --base REF, or name the changed paths`,
+  }
 }
 
 /** @type {(root: string, commit: string) => string[]} */

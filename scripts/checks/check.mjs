@@ -1,30 +1,22 @@
 // The program behind `npm run check`. Like the gate, it imports no packages.
+import { resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { setUp } from '../lib/setup.mjs'
+import { findChange } from './change.mjs'
 import { ROOT } from './needs.mjs'
 import { firstTierOf } from './parts.mjs'
-import {
-  coverChange,
-  describeOrder,
-  namesOf,
-  onceEach,
-  OPTIONS,
-  OPTIONS_HELP,
-  orExit,
-  shareOfCommit,
-  SHARES,
-} from './plan.mjs'
 import { runChecks } from './runner.mjs'
-import { CHECKS, NAME_WIDTH, parseChecks } from './table.mjs'
-
-/** @typedef {import('./table.mjs').Check} Check */
+import { CHECKS, NAME_WIDTH, namesOf, parseChecks } from './table.mjs'
+import { orExit } from './usage.mjs'
 
 const USAGE = `Usage: npm run check -- [options] [PATH...]
 
 Runs the first tier: types, lint and formatting of the changed files, the tests of their subjects, and their mutants.
-It prints what it leaves to the gate. Without a known base, it runs the commit's share.
-${OPTIONS_HELP}
-  --all         run all checks that cover the change instead, cheapest first
+The change is the PATHs, or else all that differs from the base, whether it is committed or not.
+
+Options:
+  --base REF    compare with the merge base of REF and HEAD (default: the upstream branch, origin/HEAD or main)
+  --list        print the checks instead of running them
   --only NAMES  run these checks instead, whatever has changed
   --skip NAMES  do not run these checks
 
@@ -35,61 +27,41 @@ const NAMES = /** @type {const} */ ({ type: 'string', multiple: true })
 const { values, positionals } = orExit(USAGE, () =>
   parseArgs({
     allowPositionals: true,
-    options: { ...OPTIONS, all: { type: 'boolean' }, only: NAMES, skip: NAMES },
+    options: {
+      base: { type: 'string' },
+      list: { type: 'boolean' },
+      only: NAMES,
+      skip: NAMES,
+      help: { type: 'boolean', short: 'h' },
+    },
   }),
 )
 if (values.help) console.log(USAGE)
 else {
-  const plan = orExit(USAGE, planChecks)
-  console.log(plan.text)
-  if (!values.list && plan.checks.length > 0) {
+  const skipped = orExit(USAGE, () => values.skip?.flatMap(parseChecks) ?? [])
+  const checks = orExit(USAGE, choose).filter(({ name }) => !skipped.some((it) => it.name === name))
+  if (skipped.length > 0) console.log(`skipped on request: ${namesOf(skipped)}`)
+  console.log(checks.length === 0 ? 'nothing to run' : 'to run:')
+  for (const { name, part = 'all' } of checks) console.log(`  ${name.padEnd(NAME_WIDTH)} ${part}`)
+  if (!values.list && checks.length > 0) {
     // `verify` may come first, and installs nothing itself.
     const isReady = await setUp(ROOT)
-    process.exitCode = isReady ? await runChecks(plan, Infinity) : 1
+    // The first tier stays on one version of Node.js, because each change of version rebuilds `dist`.
+    process.exitCode = isReady ? await runChecks(checks, { usesCallersNode: values.only === undefined }) : 1
   }
 }
 
-/** @returns {import('./runner.mjs').Plan} */
-function planChecks() {
-  const skipped = values.skip?.flatMap(parseChecks) ?? []
-  const { chosen, lines, left } = choose()
-  const checks = onceEach(chosen)
-    .filter(({ name }) => !skipped.some((it) => it.name === name))
-    .sort((a, b) => a.seconds - b.seconds)
-  if (skipped.length > 0) lines.push(`skipped on request: ${namesOf(skipped)}`)
-  lines.push(describeOrder(checks))
-  if (left?.length) lines.push(`left to the gate, or to --all: ${left.join(', ')}`)
-  // The first tier stays on one version of Node.js, because each change of version rebuilds `dist`.
-  return { checks, text: lines.join('\n'), usesCallersNode: left !== undefined }
-}
-
-/** @typedef {{ chosen: Check[], lines: string[], left?: string[] }} Choice only the first tier has `left` */
-
-/** @returns {Choice} */
+/** @returns {import('./table.mjs').Check[]} */
 function choose() {
-  if (values.only !== undefined) {
-    if (values.base !== undefined || positionals.length > 0 || values.all)
-      throw new Error('--only cannot be combined with paths, --base or --all')
-    return { chosen: values.only.flatMap(parseChecks), lines: [] }
+  const { base, only } = values
+  if (only !== undefined) {
+    if (base !== undefined || positionals.length > 0)
+      throw new Error('--only cannot be combined with paths or --base')
+    return [...new Set(only.flatMap(parseChecks))]
   }
   // npm runs scripts in the root, and names the caller's directory in INIT_CWD.
-  const { change, covering, lines } = coverChange(values.base, positionals, process.env.INIT_CWD ?? '.')
-  if (change.isKnown)
-    return values.all ? { chosen: covering, lines } : firstTier(change.files, covering, lines)
-  const share = shareOfCommit()
-  const shared = SHARES[share - 1] ?? []
-  lines.push(`share ${share} of ${SHARES.length}: ${namesOf(shared)}`)
-  return { chosen: [...covering, ...shared], lines }
-}
-
-/** @type {(files: string[], covering: Check[], lines: string[]) => Choice} */
-function firstTier(files, covering, lines) {
-  const chosen = firstTierOf(files)
-  const rows = chosen.map(({ name, part = 'all' }) => `  ${name.padEnd(NAME_WIDTH)} ${part}`)
-  const left = covering.flatMap(({ name, part }) => {
-    const first = chosen.find((it) => it.name === name)
-    if (first === undefined) return name
-    return first.part === part ? [] : `the rest of ${name}`
-  })
-  return { chosen, lines: rows.length > 0 ? [...lines, 'first tier:', ...rows] : lines, left }
+  const paths = positionals.map((path) => resolve(process.env.INIT_CWD ?? '.', path))
+  const { description, files } = findChange(ROOT, { base, paths })
+  console.log(description)
+  return firstTierOf(files)
 }

@@ -1,4 +1,4 @@
-// Finds relative imports by their text, because the gate plans before any parser is installed.
+// Finds relative imports by their text, because `npm run check` selects tests before any parser is installed.
 import { existsSync, readFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
 

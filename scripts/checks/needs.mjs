@@ -11,6 +11,8 @@ export const ETCD_RELEASE = 'v3.7.4'
 
 const TOOLS = join(ROOT, '.cache', 'tools')
 
+const INSTALL_TIMEOUT_MS = 15 * 60_000
+
 /** For each need: the program that shows that it is met, and the packages that have it. */
 const PACKAGES = {
   age: { program: 'age', debian: 'age' },
@@ -29,6 +31,8 @@ const PACKAGES = {
   prometheus: { program: 'prometheus', debian: 'prometheus' },
   protoc: { program: 'protoc', conda: 'libprotobuf=7.35.1' },
   qemu: { program: 'qemu-aarch64-static', debian: 'qemu-user-static libstdc++6-arm64-cross' },
+  ruff: { program: 'ruff', conda: 'ruff=0.16.9' },
+  shellcheck: { program: 'shellcheck', conda: 'shellcheck=0.11.0' },
   spin: { program: 'spin', debian: 'spin' },
   strace: { program: 'strace', debian: 'strace' },
   systemd: { program: 'systemd-analyze', debian: 'systemd' },
@@ -43,12 +47,11 @@ const PACKAGES = {
  *
  * @param {readonly Need[]} needs
  * @param {NodeJS.ProcessEnv} env
- * @param {number} deadline when to give up, in seconds since this process started
  * @returns {NodeJS.ProcessEnv} the environment in which the programs are found
  */
-export function provide(needs, env, deadline = Infinity) {
+export function provide(needs, env) {
   return needs.reduce(
-    (found, need) => (need === 'etcd' ? provideEtcd(found, deadline) : providePackage(need, found, deadline)),
+    (found, need) => (need === 'etcd' ? provideEtcd(found) : providePackage(need, found)),
     env,
   )
 }
@@ -56,9 +59,8 @@ export function provide(needs, env, deadline = Infinity) {
 /**
  * @param {keyof typeof PACKAGES} need
  * @param {NodeJS.ProcessEnv} env
- * @param {number} deadline
  */
-function providePackage(need, env, deadline) {
+function providePackage(need, env) {
   /** @type {{ program: string, debian?: string, conda?: string }} */
   const { program, debian, conda } = PACKAGES[need]
   const prefix = join(TOOLS, need)
@@ -67,26 +69,20 @@ function providePackage(need, env, deadline) {
   console.error(`installing ${need}`)
   if (debian !== undefined && process.getuid?.() === 0) {
     const install = () =>
-      run('apt-get', ['install', '--yes', '--no-install-recommends', ...debian.split(' ')], env, deadline)
-    if (!install() && run('apt-get', ['update'], env, deadline)) install()
+      run('apt-get', ['install', '--yes', '--no-install-recommends', ...debian.split(' ')], env)
+    if (!install() && run('apt-get', ['update'], env)) install()
   } else if (conda !== undefined)
-    run(
-      'micromamba',
-      ['create', '--yes', '--prefix', prefix, '--channel', 'conda-forge', conda],
-      env,
-      deadline,
-    )
+    run('micromamba', ['create', '--yes', '--prefix', prefix, '--channel', 'conda-forge', conda], env)
   if (!isOnPath(program, withPrefix)) console.error(`could not install ${need}: put ${program} on the PATH`)
   return withPrefix
 }
 
 /**
  * @param {NodeJS.ProcessEnv} env
- * @param {number} deadline
  */
-function provideEtcd(env, deadline) {
-  const withGo = providePackage('go', env, deadline)
-  const dir = etcdDirectory(withGo, deadline)
+function provideEtcd(env) {
+  const withGo = providePackage('go', env)
+  const dir = etcdDirectory(withGo)
   if (dir === undefined) return env
   return { ...withGo, ETCD: join(dir, 'etcd'), ETCDCTL: join(dir, 'etcdctl'), ETCDUTL: join(dir, 'etcdutl') }
 }
@@ -98,7 +94,7 @@ function provideEtcd(env, deadline) {
  * @param {NodeJS.ProcessEnv} env
  * @returns {string | undefined} undefined if Go cannot build them
  */
-export function etcdDirectory(env, deadline = Infinity) {
+export function etcdDirectory(env) {
   const dir = join(TOOLS, `etcd-${ETCD_RELEASE}`)
   const found = [...(env.ETCD ? [dirname(env.ETCD)] : []), dir].find(hasEtcd)
   if (found !== undefined) return found
@@ -112,7 +108,7 @@ export function etcdDirectory(env, deadline = Infinity) {
     ['get', '-tool', ...modules],
     ['install', 'tool'],
   ]
-  if (!steps.every((args) => run('go', args, goEnv, deadline, dir))) return undefined
+  if (!steps.every((args) => run('go', args, goEnv, dir))) return undefined
   renameSync(join(dir, 'server'), join(dir, 'etcd'))
   return dir
 }
@@ -165,13 +161,11 @@ function isOnPath(program, { PATH = '' }) {
  * @param {string[]} args
  * @param {NodeJS.ProcessEnv} env
  */
-function run(program, args, env, deadline = Infinity, cwd = ROOT) {
-  const seconds = Math.min(15 * 60, deadline - process.uptime())
-  if (seconds <= 0) return false
+function run(program, args, env, cwd = ROOT) {
   const options = {
     cwd,
     env: { ...env, DEBIAN_FRONTEND: 'noninteractive' },
-    timeout: Math.ceil(seconds * 1000),
+    timeout: INSTALL_TIMEOUT_MS,
     maxBuffer: 2 ** 28,
   }
   const { status, stderr, error } = spawnSync(program, args, options)

@@ -5,7 +5,7 @@ import { RUN_TYPESCRIPT } from '../lib/typescript.mjs'
 import { countOf } from './change.mjs'
 import { ROOT } from './needs.mjs'
 import { isTest, Subjects } from './subjects.mjs'
-import { findCheck } from './table.mjs'
+import { findCheck, SLOW } from './table.mjs'
 
 /** @typedef {import('./table.mjs').Check} Check */
 
@@ -28,7 +28,7 @@ export function firstTierOf(files) {
   return [
     ...partOf('verify', ['--'], files, countOf(files, 'file')),
     ...partOf('test', ['--'], quick, countOf(quick, 'test file')),
-    ...partOf('slow', [], slow, countOf(slow, 'test file')),
+    ...partOf('slow', [], slow, countOf(slow, 'test file'), SLOW),
     ...mutantsOf(direct),
   ]
 }
@@ -51,12 +51,14 @@ export function mutantsOf(files) {
   return mutants.length === 0 ? [] : partOf('mutants', ['--changed'], files, countOf(mutants, 'mutant'))
 }
 
-/** @type {(name: string, flags: string[], files: readonly string[], part: string) => Check[]} */
-function partOf(name, flags, files, part) {
+/** @type {(name: string, flags: string[], files: readonly string[], part: string, command?: string) => Check[]} */
+function partOf(name, flags, files, part, command) {
   const whole = /** @type {Check} */ (findCheck(name))
   if (files.length === 0) return []
   if (files.length > MAX_FILES) return [whole]
-  return [{ ...whole, part, command: [whole.command, ...flags, ...files.map(toArgument)].join(' ') }]
+  return [
+    { ...whole, part, command: [command ?? whole.command, ...flags, ...files.map(toArgument)].join(' ') },
+  ]
 }
 
 /** @param {string} file */

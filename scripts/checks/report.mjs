@@ -1,4 +1,4 @@
-// The record of a full run, from which it is also resumed.
+// The record of a group or a full run, from which it is also resumed.
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { countsOf } from './step.mjs'
@@ -30,6 +30,23 @@ export function statusOf({ result }) {
 /** @param {Report} report */
 export function hasPassed({ entries }) {
   return entries.every((entry) => ['passed', 'skipped on request'].includes(statusOf(entry)))
+}
+
+/**
+ * True if a run stopped before its end, and its results are still valid.
+ *
+ * @param {Report} report
+ * @param {string} commit as `git describe --dirty` names the tree; empty without git
+ */
+export function isInterrupted({ entries }, commit) {
+  const ran = entries.flatMap(({ result }) => result?.commit || [])
+  const isSameTree = !commit.endsWith('-dirty') && ran.length > 0 && ran.every((it) => it === commit)
+  return isSameTree && entries.some(({ result }) => result === undefined)
+}
+
+/** @param {Report} report */
+export function minutesOf({ entries }) {
+  return Math.round(entries.reduce((sum, { result }) => sum + (result?.seconds ?? 0), 0) / 60)
 }
 
 /**
@@ -91,11 +108,10 @@ export function toMarkdown(report) {
   }
   const omitted = entries.filter((entry) => statusOf(entry) === 'skipped on request').length
   const note = omitted === 0 ? '' : `, with ${omitted} of ${entries.length} checks skipped on request`
-  const minutes = Math.round(entries.reduce((sum, { result }) => sum + (result?.seconds ?? 0), 0) / 60)
   return [
-    `# Full run: ${hasPassed(report) ? 'passed' : 'not passed'}${note}`,
+    `# Checks: ${hasPassed(report) ? 'passed' : 'not passed'}${note}`,
     '',
-    `Started ${startedAt} with seed ${seed}. The checks took ${minutes} minutes.`,
+    `Started ${startedAt} with seed ${seed}. The checks took ${minutesOf(report)} minutes.`,
     '',
     '| Check | Node.js | Commit | Result | Tests | Seconds | Command |',
     '| --- | --- | --- | --- | --- | --: | --- |',

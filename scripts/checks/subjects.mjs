@@ -3,8 +3,8 @@ import { existsSync } from 'node:fs'
 import { join, posix } from 'node:path'
 import { isInSuite, SLOW_SUFFIX } from '../lib/suites.mjs'
 import { filesOf } from './change.mjs'
-import { matcherOf } from './coverage.mjs'
 import { Imports } from './imports.mjs'
+import { matcherOf } from './patterns.mjs'
 
 /** The paths whose tests are not in the matching directory of `test`. The first row that fits counts. */
 export const ELSEWHERE = [

@@ -28,7 +28,9 @@ export const CAMPAIGNS = Object.fromEntries(
 )
 
 /** @type {Group} */
-const ALL = { all: ['scripts/checks/all.mjs', 'run every check with a fresh seed, and write a report'] }
+const ALL = {
+  all: ['scripts/checks/all.mjs', 'run every check, or one --group, with a fresh seed, and write a report'],
+}
 
 /** @type {Record<string, { group: Group, noun: string, example: string }>} */
 const GROUPS = {

@@ -18,9 +18,10 @@ export const SLOW_SUFFIX = '.slow.test.ts'
 
 /**
  * @param {string} file
- * @param {{ paths: string[], slow: boolean }} options
+ * @param {{ paths: string[], slow: boolean, except?: string[] }} options
  */
-export function isSelected(file, { paths, slow }) {
+export function isSelected(file, { paths, slow, except = [] }) {
+  if (except.some((path) => file.includes(path))) return false
   const named = paths.map((path) => path.replace(/^\.\//, ''))
   const suite = SUITES.find((directory) => file.startsWith(directory))
   if (suite !== undefined) return named.some((path) => `${path}/`.startsWith(suite) && file.startsWith(path))

@@ -39,8 +39,8 @@ function freshClone(): { origin: string; root: string } {
 }
 
 function changeOf(root: string, options: Parameters<typeof findChange>[1] = {}): [string, string[]] {
-  const { isKnown, files } = findChange(root, options)
-  return [isKnown ? 'known' : 'unknown', files]
+  const { description, files } = findChange(root, options)
+  return [description.startsWith('no known base') ? 'unknown' : 'known', files]
 }
 
 it('lists the same files with and without git', needs('git'), () => {
@@ -69,12 +69,10 @@ describe('the current change', needs('git'), () => {
     ])
   })
 
-  it('is unknown in a fresh clone, until a base is named or a file is edited', () => {
+  it('is empty in a fresh clone, until a base is named or a file is edited', () => {
     const { root } = freshClone()
-    for (const ciBase of [undefined, '', '0'.repeat(40)])
-      assert.deepEqual(changeOf(root, { ciBase }), ['unknown', []])
-    assert.deepEqual(changeOf(root, { ciBase: 'HEAD~' }), ['known', ['last']])
-    assert.deepEqual(changeOf(root, { ciBase: 'HEAD~', base: 'HEAD' }), ['known', []])
+    assert.deepEqual(changeOf(root), ['known', []])
+    assert.deepEqual(changeOf(root, { base: 'HEAD~' }), ['known', ['last']])
     write(root, 'edited', 'new')
     assert.deepEqual(changeOf(root), ['known', ['edited']])
   })
@@ -103,7 +101,7 @@ describe('the current change', needs('git'), () => {
 
   it('is unknown in a tree without git, even inside another repository', () => {
     const tree = join(freshClone().root, 'dir')
-    assert.deepEqual(changeOf(tree, { ciBase: 'HEAD~' }), ['unknown', []])
+    assert.deepEqual(changeOf(tree), ['unknown', []])
     assert.throws(() => changeOf(tree, { base: 'HEAD' }), /needs a git repository/)
   })
 

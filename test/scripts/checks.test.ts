@@ -1,23 +1,23 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { cpSync, readFileSync, writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { STEPS } from '../../campaigns/kubernetes/steps.ts'
 import { SHIPPED_MAJOR, TESTED_NODES } from '../../scripts/lib/node-versions.mjs'
+import { filesOf } from '../../scripts/checks/change.mjs'
 import { ROOT } from '../../scripts/checks/needs.mjs'
-import { type Entry, hasPassed, toMarkdown, writeReport } from '../../scripts/checks/report.mjs'
-import { outcomeOf, runStep, skippedOutcome } from '../../scripts/checks/step.mjs'
 import {
-  ALIASES,
-  CHECKS,
-  findCheck,
-  nightlyExclusions,
-  secondsOf,
-  SHARE_SECONDS,
-  sharesOf,
-} from '../../scripts/checks/table.mjs'
-import { SUITES } from '../../scripts/lib/suites.mjs'
+  type Entry,
+  hasPassed,
+  isInterrupted,
+  readReport,
+  toMarkdown,
+  writeReport,
+} from '../../scripts/checks/report.mjs'
+import { outcomeOf, runStep, skippedOutcome } from '../../scripts/checks/step.mjs'
+import { ALIASES, CHECKS, checksOf, findCheck, GROUPS } from '../../scripts/checks/table.mjs'
+import { isSelected, SUITES } from '../../scripts/lib/suites.mjs'
 import { needs, program } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
@@ -32,22 +32,41 @@ describe('the table of checks', () => {
     assert.deepEqual(['install', ...steps].sort(), STEPS.map(({ name }) => name).sort())
   })
 
-  it('puts each rotating check into one share, and leaves a fifth of 45 minutes after the required ones', () => {
-    const shares = sharesOf(CHECKS)
-    const names = (checks: typeof CHECKS): string[] => checks.map(({ name }) => name).sort()
-    assert.deepEqual(names(shares.flat()), names(CHECKS.filter(({ gate }) => gate === 'share')))
-    for (const share of shares.filter(({ length }) => length > 1))
-      assert.ok(secondsOf(share) <= SHARE_SECONDS)
-    const everyCommit = CHECKS.filter(({ gate }) => gate === 'always')
-    assert.ok(secondsOf(everyCommit) <= 0.8 * 45 * 60)
+  it('gives every check a group, and every group a check', () => {
+    assert.deepEqual([...new Set(CHECKS.map(({ group }) => group))], GROUPS)
+  })
+
+  it('runs every test file exactly once, apart from the repetitions with other settings', () => {
+    const once = CHECKS.filter(({ name }) => !['grpc-js-library', 'fuzz-decoders'].includes(name))
+    const selections = [...once.map(({ command }) => command), 'npm test -- test/docker/'].flatMap(
+      (command) => {
+        if (!command.startsWith('npm test')) return []
+        const [args = '', except] = command.split(' --except ')
+        const paths = args.split(' ').filter((arg) => arg.includes('/'))
+        return { paths, slow: args.includes('--slow'), except: except?.split(',') }
+      },
+    )
+    const tests = filesOf(ROOT).filter((file) => /^(test|examples)\/.*\.test\.(ts|mjs)$/.test(file))
+    const others = tests.filter((file) => selections.filter((it) => isSelected(file, it)).length !== 1)
+    assert.deepEqual(others, [])
+    for (const path of selections.flatMap(({ paths }) => paths))
+      assert.ok(
+        tests.some((file) => file.includes(path)),
+        path,
+      )
   })
 
   // UPDATE_GOLDEN=1 npm test -- test/scripts/checks writes the table; `npm run fix` aligns it.
   it('is in docs/testing.md', () => {
     const page = read('docs/testing.md')
-    const [table] = /(?<=^\| Check .*\n.*\n)(\|.*\n)+/m.exec(page)!
-    const rows = CHECKS.map(({ name, summary, seconds, needs, gate }) => {
-      const cells = [`\`${name}\``, summary, Math.ceil(seconds / 60), gate, needs.join(', ')]
+    const [table] = /(?<=^\| Group +\| Check .*\n.*\n)(\|.*\n)+/m.exec(page)!
+    const rows = CHECKS.map(({ group, name, summary, needs }) => {
+      const cells = [
+        checksOf(group)[0]!.name === name ? `\`${group}\`` : '',
+        `\`${name}\``,
+        summary,
+        needs.join(', '),
+      ]
       return `| ${cells.join(' | ')} |\n`
     }).join('')
     if (process.env.UPDATE_GOLDEN === '1')
@@ -55,24 +74,11 @@ describe('the table of checks', () => {
     else assert.equal(table.replaceAll(/ +/g, ' '), rows.replaceAll(/ +/g, ' '))
   })
 
-  it('adds up to the totals in docs/testing.md', () => {
-    const page = read('docs/testing.md').replaceAll('\n', ' ')
-    const repeated = CHECKS.filter(({ usesOwnNode }) => !usesOwnNode)
-    const [first, other] = [CHECKS, repeated].map((checks) => Math.round(secondsOf(checks) / 3600))
-    const everyCommit = CHECKS.filter(({ gate }) => gate === 'always' || gate === 'if time')
-    for (const total of [
-      `add up to ${first} hours on Node.js ${SHIPPED_MAJOR}, and ${other} more on each other version`,
-      `take ${Math.round(secondsOf(everyCommit) / 60)} of the gate's`,
-    ])
-      assert.ok(page.includes(total), `the page should say: ${total}`)
-  })
-
-  it('decides what the nightly workflow excludes', () => {
-    const file = '.github/workflows/nightly.yml'
-    const [exclusions] = /--skip .*/.exec(read(file))!
-    if (process.env.UPDATE_GOLDEN === '1')
-      writeFileSync(join(ROOT, file), read(file).replace(exclusions, nightlyExclusions()))
-    else assert.equal(exclusions, nightlyExclusions())
+  it('has each group in CONTRIBUTING.md and in the nightly workflow', () => {
+    const groups = GROUPS.filter((group) => group !== 'gate')
+    assert.deepEqual(read('CONTRIBUTING.md').match(/(?<=^\|.*\| `)\w+(?=` +\|$)/gm), groups)
+    const nightly = GROUPS.filter((group) => group !== 'kubernetes')
+    assert.ok(read('.github/workflows/nightly.yml').includes(`group: [${nightly.join(', ')}]`))
   })
 
   it('runs on the versions of Node.js that the workflows, the image, the package and the manual name', () => {
@@ -106,6 +112,29 @@ describe('an alias', () => {
     const { status, stdout } = spawnSync(process.execPath, args, { encoding: 'utf8' })
     assert.match(stdout, /^failed: transaction-cost on Node/m)
     assert.equal(status, 1)
+  })
+})
+
+describe('a group', () => {
+  const all = (...args: string[]) =>
+    spawnSync(process.execPath, [join(ROOT, 'scripts/checks/all.mjs'), ...args], { encoding: 'utf8' })
+
+  it('has only its own checks, on one version of Node.js', () => {
+    const dir = temporaryDirectory()
+    const names = checksOf('disk').map(({ name }) => name)
+    assert.equal(all('--group', 'disk', '--skip', names.join(), '--dir', dir).status, 0)
+    assert.deepEqual(
+      readReport(dir)!.entries.map(({ name, node }) => [name, node]),
+      names.map((name) => [name, SHIPPED_MAJOR]),
+    )
+  })
+
+  it("refuses an unknown name, and another group's check", () => {
+    for (const [{ status, stderr }, message] of [
+      [all('--group', 'disks'), /Allowed choices are gate, consensus/],
+      [all('--group', 'disk', '--only', 'docker'), /docker is not in the group disk/],
+    ] as const)
+      assert.deepEqual([status, message.test(stderr)], [2, true], stderr)
   })
 })
 
@@ -178,48 +207,29 @@ describe('the report of a full run', () => {
     assert.deepEqual(results.map(reportOf).map(hasPassed), [true, true, false, false, false])
   })
 
-  it('gives the table the durations of the checks that passed in full, on committed code', () => {
-    const root = temporaryDirectory()
-    cpSync(join(ROOT, 'scripts'), join(root, 'scripts'), { recursive: true })
-    const update = (...args: string[]) =>
-      spawnSync(process.execPath, ['scripts/checks/durations.mjs', '--dir', '.', ...args], {
-        cwd: root,
-        encoding: 'utf8',
-      })
-    const missing = update()
-    assert.match(missing.stderr, /^there is no report/)
-    assert.equal(missing.status, 2)
-
-    const entryOf = (name: string, result?: Parameters<typeof reportOf>[0]): Entry => ({
-      ...reportOf(result).entries[0]!,
-      name,
-      command: findCheck(name)!.command.replace('SEED', '7'),
-    })
-    const entries = [
-      entryOf('sim', { seconds: 1998 }),
-      entryOf('sim', { seconds: 100 }),
-      entryOf('test', { failed: 1 }),
-      entryOf('slow', { skipped: 1, isSkipAllowed: true }),
-      entryOf('verify', { commit: 'abcd1234-dirty' }),
-      entryOf('spec'),
-      { ...entryOf('soak', {}), command: 'an earlier command' },
-    ]
-    writeReport(root, { startedAt: 'today', seed: 7, entries })
-    const { status, stdout, stderr } = update('--slowdown', '2')
-    assert.equal(status, 0, stderr)
-    assert.match(stdout, /^not measured: test, slow, /m)
-    const file = 'scripts/checks/table.mjs'
-    assert.equal(readFileSync(join(root, file), 'utf8'), read(file).replace(/'sim', \d+/, "'sim', 999"))
+  it('counts as interrupted only if a check is left, and the tree is the same', () => {
+    const [done, left] = [reportOf({}), reportOf()].map(({ entries }) => entries[0]!)
+    const dirty = reportOf({ commit: 'abcd1234-dirty' }).entries[0]!
+    const cases = [
+      [[done!, left!], 'abcd1234'],
+      [[done!, done!], 'abcd1234'],
+      [[done!, left!], '0123abcd'],
+      [[dirty, left!], 'abcd1234-dirty'],
+    ] as const
+    assert.deepEqual(
+      cases.map(([entries, commit]) => isInterrupted({ ...reportOf(), entries: [...entries] }, commit)),
+      [true, false, false, false],
+    )
   })
 
   it('says in its title that checks were left out', () => {
     const text = toMarkdown(reportOf({ ...skippedOutcome('it was not chosen'), isSkipAllowed: true }))
-    assert.match(text, /^# Full run: passed, with 1 of 1 checks skipped on request\n/)
+    assert.match(text, /^# Checks: passed, with 1 of 1 checks skipped on request\n/)
   })
 
   it('has the commit, the seed, the duration and the reason for a skip', () => {
     const text = toMarkdown(reportOf({ skipped: 1, skips: ['no Go'] }))
-    assert.match(text, /^# Full run: not passed/)
+    assert.match(text, /^# Checks: not passed/)
     assert.match(text, /\| sim \| v24\.1\.0 \| abcd1234 \| skipped \| .* \| 61 \| `sim --from 7` \|/)
     assert.match(text, /## Skipped\n\n +sim, Node\.js 24: no Go/)
   })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { describe, it } from 'node:test'
 import { filesOf } from '../../scripts/checks/change.mjs'
-import { matcherOf } from '../../scripts/checks/coverage.mjs'
+import { matcherOf } from '../../scripts/checks/patterns.mjs'
 import { ROOT } from '../../scripts/checks/needs.mjs'
 import { firstTierOf, mutantsOf } from '../../scripts/checks/parts.mjs'
 import { commandOf } from '../../scripts/checks/runner.mjs'
@@ -57,6 +57,12 @@ describe('the first tier', () => {
     assert.ok(argumentsOf(tier.get('test')!).includes('test/raft/replication.test.ts'))
     assert.deepEqual(argumentsOf(tier.get('mutants')!), ['mutants', '--changed', file])
     assert.match(tier.get('mutants')!.part!, /^\d\d mutants$/)
+  })
+
+  it('runs a changed slow test that the gate leaves to a group', needs('posix', program('bash')), () => {
+    const file = 'test/cli/one-address.slow.test.ts'
+    const slow = firstTierOf([file]).find(({ name }) => name === 'slow')!
+    assert.deepEqual(argumentsOf(slow), ['--slow', file])
   })
 
   it('runs no mutants for a file that has none', () => {

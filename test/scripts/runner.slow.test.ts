@@ -154,6 +154,10 @@ describe('the test runner', { concurrency: 2 }, () => {
       assert.deepEqual((await run(files, '--list', ...flags)).lines, ['test/kv/a.test.ts'])
     for (const flags of [['--slow'], ['--slow', 'kv'], ['test/kv/b']])
       assert.deepEqual((await run(files, '--list', ...flags)).lines, ['test/kv/b.slow.test.ts'])
+    const more = { ...files, 'test/raft/c.slow.test.ts': '' }
+    assert.deepEqual((await run(more, '--list', '--slow', '--except', 'wire,kv/b')).lines, [
+      'test/raft/c.slow.test.ts',
+    ])
   })
 
   it('fails when no test ran', async () => {
