@@ -8,7 +8,7 @@ const PROTOS = fileURLToPath(new URL('../../protos', import.meta.url))
 
 /** Reserved, or only for nodes and Balsa's own tools. */
 export const INTERNAL = [
-  ...['Kv.Exchange', 'Cluster.StateDigests'],
+  ...['Kv.Exchange', 'Cluster.StateDigests', 'Cluster.CheckJobs'],
   ...['GetRequest', 'GetManyRequest', 'RangeRequest'].map((name) => `${name}.read_context`),
   ...['GetResponse', 'GetManyResponse', 'RangeResponse', 'ReadResult'].map(
     (name) => `${name}.cluster_time_ms`,

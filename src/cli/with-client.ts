@@ -8,7 +8,7 @@ import type { EndedCall } from '../client/monitoring/hooks.ts'
 import type { Logger } from '../client/monitoring/reporter.ts'
 import type { ClusterStatus } from '../client/admin/status.ts'
 import { checkMajority } from './majority-check.ts'
-import { checkPrefixes } from './mistakes.ts'
+import { checkPrefixes, warn } from './mistakes.ts'
 
 /** Passed to the action of every command that connects to a cluster. */
 export interface Call {
@@ -17,6 +17,8 @@ export interface Call {
   readonly options: GlobalOptions
   /** Reports progress that was made without `client`. */
   readonly progressed?: () => void
+  /** Prints a warning when the command ends, unless it fails without progress. Only the first is printed. */
+  readonly warnAtEnd?: (message: string) => void
 }
 
 /** These move much data, so they slow down to a rate limit instead of timing out. */
@@ -82,19 +84,23 @@ export async function withClient(
     if (!options.isTimeoutGiven && !hasProgressed) noMajority.abort(found)
     else if (!options.json) await write(context.stderr, `balsa: ${found.message}; still trying\n`)
   })
+  let finalWarning: string | undefined
   try {
     invocation.exitCode = await action({
       invocation,
       client,
       options: { ...options, signal: noMajority.signal },
       progressed,
+      warnAtEnd: (message) => void (finalWarning ??= message),
     })
+    hasProgressed = true
   } catch (error) {
     throw problem === undefined ? error : withClusterProblem(error, problem)
   } finally {
     finished.abort()
     if (client !== context.shellClient) await client.close()
     await majorityCheck
+    if (finalWarning !== undefined && hasProgressed) await warn(context, finalWarning)
   }
 }
 

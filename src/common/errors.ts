@@ -84,9 +84,19 @@ export const DIAGNOSES = Object.freeze([
   'STANDBY_COPYING',
   'TOKEN_UNDECIDED',
   'SEQUENCE_REUSED',
+  'DETAILS_DROPPED',
 ] as const)
 
 export type Diagnosis = (typeof DIAGNOSES)[number]
+
+/**
+ * False for a refusal that only tells a job to go on without its details. Metrics, traces and hooks omit it.
+ *
+ * @internal
+ */
+export function countsAsFailure(error: { readonly diagnosis?: Diagnosis | undefined } | undefined): boolean {
+  return error !== undefined && error.diagnosis !== 'DETAILS_DROPPED'
+}
 
 /**
  * The gRPC status for each code in unary calls, for clients that do not know Balsa's codes. Several codes share a

@@ -38,6 +38,7 @@ export const CLASSES: Readonly<Record<keyof Api, CallClass>> = Object.freeze({
   killClient: 'control',
   locks: 'read',
   jobs: 'read',
+  checkJobs: 'probe',
 })
 
 /** Returns all of the console's API methods. */

@@ -5,8 +5,9 @@
 // - The details, `ID.balsa-job`, describe the latest attempt in JSON. They are not under `ID/`, because they exist
 //   before the job is done, and etcd's clients would wait for them as if they held the lock.
 
+import { DETAILS_SUFFIX } from '../wire/keys/job-details.ts'
+
 const RECORD_SUFFIX = '/done'
-const DETAILS_SUFFIX = '.balsa-job'
 
 /** A listing keeps this many characters of a host or a message. Any writer of the key could store more. */
 const MAX_TEXT_LENGTH = 255

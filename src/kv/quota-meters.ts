@@ -1,22 +1,32 @@
-import type { Quota, QuotaUsage } from '../wire/access/limits.ts'
+import type { Quota } from '../wire/access/limits.ts'
+import { isDetailsKey } from '../wire/keys/job-details.ts'
 import { type KeyRange, prefixEnd } from '../wire/keys/range.ts'
 import { keyString } from '../wire/keys/transaction.ts'
 import type { LongWork } from './long-work.ts'
 import { partitionPoint } from '../common/binary-search.ts'
 
 interface CountedKeys {
-  count(from: Uint8Array, to: Uint8Array | undefined): number
-  bytesIn(range: KeyRange): LongWork<number>
+  every(range: KeyRange, visit: (cell: number) => boolean): LongWork<boolean>
+  keyView(cell: number): Uint8Array
+  size(cell: number): number
 }
 
+interface Tally {
+  bytes: number
+  keys: number
+  detailsBytes: number
+  detailsKeys: number
+}
+
+const EMPTY: Readonly<Tally> = Object.freeze({ bytes: 0, keys: 0, detailsBytes: 0, detailsKeys: 0 })
+
 /** The usage of one quota. */
-export interface QuotaMeter extends QuotaUsage {
+export interface QuotaMeter extends Tally {
+  readonly quota: Quota
   /** The meter of the closest quota whose prefix contains this one's. */
   readonly parent: QuotaMeter | undefined
   /** Exclusive. Undefined: no upper bound. */
   readonly end: Uint8Array | undefined
-  bytes: number
-  keys: number
 }
 
 /**
@@ -44,7 +54,7 @@ export class QuotaMeters {
     const children = new Map<QuotaMeter, QuotaMeter[]>()
     for (const quota of quotas.toSorted((a, b) => Buffer.compare(a.prefix, b.prefix))) {
       const parent = containing(meters.at(-1), quota.prefix)
-      const meter = { quota, parent, end: prefixEnd(quota.prefix), bytes: 0, keys: 0 }
+      const meter = { quota, parent, end: prefixEnd(quota.prefix), ...EMPTY }
       meters.push(meter)
       children.set(meter, [])
       if (parent !== undefined) children.get(parent)!.push(meter)
@@ -52,10 +62,9 @@ export class QuotaMeters {
     const known = new Map(previous?.all.map((meter) => [keyString(meter.quota.prefix), meter]))
     // Nested quotas come first, so that no key is visited twice.
     for (const meter of meters.toReversed()) {
-      const { prefix } = meter.quota
-      const same = known.get(keyString(prefix))
-      meter.keys = same?.keys ?? keys.count(prefix, meter.end)
-      meter.bytes = same?.bytes ?? (yield* bytesUnder(meter, children.get(meter)!, keys))
+      const same = known.get(keyString(meter.quota.prefix))
+      if (same === undefined) yield* measure(meter, children.get(meter)!, keys)
+      else addTally(meter, same)
     }
     return new QuotaMeters(meters)
   }
@@ -69,11 +78,24 @@ export class QuotaMeters {
 
   /** Records that a key has changed the usage by these amounts. */
   add(key: Uint8Array, bytes: number, keys: number): void {
-    for (let meter = this.innermost(key); meter !== undefined; meter = meter.parent) {
-      meter.bytes += bytes
-      meter.keys += keys
-    }
+    for (let meter = this.innermost(key); meter !== undefined; meter = meter.parent)
+      addKey(meter, key, bytes, keys)
   }
+}
+
+function addKey(tally: Tally, key: Uint8Array, bytes: number, keys: number): void {
+  tally.bytes += bytes
+  tally.keys += keys
+  if (!isDetailsKey(key)) return
+  tally.detailsBytes += bytes
+  tally.detailsKeys += keys
+}
+
+function addTally(tally: Tally, added: Tally): void {
+  tally.bytes += added.bytes
+  tally.keys += added.keys
+  tally.detailsBytes += added.detailsBytes
+  tally.detailsKeys += added.detailsKeys
 }
 
 /** The first of a meter and its ancestors that applies to a key. */
@@ -97,17 +119,17 @@ function compare(a: Uint8Array, b: Uint8Array): number {
 }
 
 /** @param children the meters directly within this one, in order and already counted */
-function* bytesUnder(
-  meter: QuotaMeter,
-  children: readonly QuotaMeter[],
-  keys: CountedKeys,
-): LongWork<number> {
-  let bytes = 0
+function* measure(meter: QuotaMeter, children: readonly QuotaMeter[], keys: CountedKeys): LongWork<void> {
+  const visit = (cell: number): boolean => {
+    addKey(meter, keys.keyView(cell), keys.size(cell), 1)
+    return true
+  }
   let from = meter.quota.prefix
   for (const child of children) {
-    bytes += child.bytes + (yield* keys.bytesIn({ from, to: child.quota.prefix }))
-    if (child.end === undefined) return bytes
+    addTally(meter, child)
+    yield* keys.every({ from, to: child.quota.prefix }, visit)
+    if (child.end === undefined) return
     from = child.end
   }
-  return bytes + (yield* keys.bytesIn({ from, to: meter.end }))
+  yield* keys.every({ from, to: meter.end }, visit)
 }

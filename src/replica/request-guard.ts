@@ -1,6 +1,6 @@
 import type { RoleStatus } from '../raft/boundary.ts'
 import type { PendingWrite } from './pending.ts'
-import { DetailsGuard } from './writes/details-guard.ts'
+import type { DetailsGuard } from './writes/details-guard.ts'
 import { lockoutRefusal } from './writes/lockout.ts'
 import type { Proposals } from './writes/proposals.ts'
 import { notApplied, upgradeRequired, tooBusy } from './refusals.ts'
@@ -16,6 +16,7 @@ import type { KeptResponses } from './health/kept-responses.ts'
 
 export interface RequestGuardDeps {
   readonly state: CurrentState
+  readonly detailsGuard: Pick<DetailsGuard, 'admit'>
   readonly levels: Pick<FeatureLevels, 'allows' | 'holdersBelow' | 'own'>
   readonly peers: Pick<Peers, 'has' | 'view'>
   readonly servingGuard: Pick<ServingGuard, 'refusal'>
@@ -27,7 +28,6 @@ export interface RequestGuardDeps {
 export class RequestGuard {
   readonly #deps: RequestGuardDeps
   readonly #acceptsCertificates: boolean
-  readonly #details = new DetailsGuard()
 
   /** @param acceptsCertificates true if clients can log in with a certificate */
   constructor(deps: RequestGuardDeps, acceptsCertificates: boolean) {
@@ -66,7 +66,7 @@ export class RequestGuard {
     proposals: Pick<Proposals, 'accessChanges' | 'waiting'>,
   ): ErrorDetail | undefined {
     const { takesSpace, featureLevel = 0, operation, request, weight } = write
-    const { levels, peers, spaceGuard, state } = this.#deps
+    const { detailsGuard, levels, peers, spaceGuard, state } = this.#deps
     if (!levels.allows(featureLevel)) {
       const holders = levels.holdersBelow(featureLevel)
       if (holders.length > 0) return levelHeld(featureLevel, holders)
@@ -83,6 +83,6 @@ export class RequestGuard {
     const noSpace = takesSpace && spaceGuard.alert ? spaceGuard.refusal(peers.view(), operation) : undefined
     const refusal = noSpace ?? (weight === undefined ? undefined : this.responseRefusal(write))
     if (refusal !== undefined || operation?.type !== 'transaction') return refusal
-    return this.#details.admit(operation, request, state.machine, proposals.waiting)
+    return detailsGuard.admit(operation, request, state.machine, proposals.waiting)
   }
 }

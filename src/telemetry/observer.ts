@@ -1,5 +1,5 @@
 import type { Clock } from '../common/clock.ts'
-import { type ErrorCode, GRPC_STATUS } from '../common/errors.ts'
+import { countsAsFailure, type ErrorCode, GRPC_STATUS } from '../common/errors.ts'
 import type { NodeId } from '../raft/types.ts'
 import type { Diagnosis } from './diagnosis.ts'
 import { roundMs, type SlowLog } from './slow-log.ts'
@@ -66,7 +66,8 @@ export class RequestObserver implements RequestListener {
     request.span = caller.span?.forRequest() ?? tracer.startSpan('balsa', method.path.slice(1), caller)
   }
 
-  finished(request: Request, error?: ErrorDetail): void {
+  finished(request: Request, refusal?: ErrorDetail): void {
+    const error = countsAsFailure(refusal) ? refusal : undefined
     const { clock, log } = this.#deps
     const { account, leader, method, span } = request
     const now = clock.now()

@@ -262,6 +262,28 @@ describe("a job's details", () => {
         }))
         await client.transaction({ then })
       })
+
+  for (const [unit, limits] of Object.entries({ keys: { maxKeys: 100 }, bytes: { maxBytes: 20_000 } }))
+    it(`take half of the ${unit} that other keys leave, and no refusal of them counts as a failure`, async () => {
+      const prefix = `shared-${unit}/`
+      const fill = (name: string, count: number) =>
+        client.putMany(Array.from({ length: count }, (_, i) => [`${prefix}${name}${i}`, 'x'.repeat(180)]))
+      const failures = async () =>
+        (await (await fetch(`http://${node.clientAddress}/metrics`)).text()).match(
+          /^balsa_(requests_failed|quota_exceeded)_total.*/gm,
+        )
+      await setQuota(prefix, limits)
+      await fill('a', 80)
+      const before = await failures()
+      const outcomes = new Set<string>()
+      const hooks = { onEnd: ({ outcome }: { outcome: string }) => void outcomes.add(outcome) }
+      await using observed = new BalsaClient({ endpoints: [node.clientAddress], hooks })
+      for (let i = 0; i < 15; i++) await assert.rejects(observed.runOnce(`${prefix}job${i}`, fail), /secret/)
+      const listed = (await jobs(prefix)).length
+      assert.ok(listed >= 3 && listed <= 10, `${listed} jobs are listed`)
+      assert.deepEqual([await failures(), [...outcomes]], [before, ['OK']])
+      await fill('b', 10)
+    })
 })
 
 describe('runOnce with a named lock', () => {

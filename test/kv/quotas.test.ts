@@ -288,4 +288,23 @@ describe('a quota', () => {
     await fc.assert(property, { numRuns: 30, seed: 55 })
     assert.ok(rejections > 0)
   })
+
+  it('measures the details of jobs, whether they precede a quota or a restart', async () => {
+    const replica = await withQuotas({})
+    const write = (name: string, text: string) =>
+      replica.run({ type: 'put', key: Buffer.from(name), value: Buffer.from(text) })
+    const detailsOf = ({ machine }: Replica) =>
+      machine.quotas.map((each) => [each.detailsKeys, each.detailsBytes])
+    for (const name of ['a/1.balsa-job', 'a/b/2.balsa-job', 'a/b/3.balsa-job', 'a/b/3.balsa-jobs'])
+      write(name, 'x')
+    for (const prefix of ['a/b/', 'a/']) succeeded(replica.run(setQuota(prefix, { maxKeys: 9 })))
+    write('a/1.balsa-job', 'xxx')
+    replica.run({ type: 'delete', key: Buffer.from('a/b/3.balsa-job') })
+    replica.checkpoint()
+    for (const each of [replica, await Replica.restored(replica)])
+      assert.deepEqual(detailsOf(each), [
+        [2, 32],
+        [1, 16],
+      ])
+  })
 })

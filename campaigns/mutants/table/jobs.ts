@@ -46,6 +46,18 @@ export const JOBS: readonly Mutant[] = [
     caughtBy: tests('client/once'),
   },
   {
+    name: 'jobs-details-fill-quota',
+    mistake: 'Stored details count only once, so they take all the keys that a quota has left',
+    edits: [{ file: 'src/replica/writes/details-guard.ts', find: ' + usage.detailsKeys', replace: '' }],
+    caughtBy: tests('client/once'),
+  },
+  {
+    name: 'jobs-dropped-details-forgotten',
+    mistake: 'Once a quota has room again, a list that lacks a failed job claims to be complete',
+    edits: [{ file: 'src/replica/writes/details-guard.ts', find: 'at < since', replace: 'at > since' }],
+    caughtBy: tests('cli/keys/job-list'),
+  },
+  {
     name: 'jobs-error-hides-that-task-ran',
     mistake: 'A refused record is reported like a job that never started',
     edits: [

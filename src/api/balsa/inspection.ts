@@ -1,9 +1,18 @@
 import type { KeyRangeSet } from '../../kv/access/key-ranges.ts'
+import { ANY_USER } from '../../kv/access/permissions.ts'
+import { startsWith } from '../../kv/quota-meters.ts'
 import type { LongWork } from '../../kv/long-work.ts'
 import type { Inspector } from '../../kv/types.ts'
 import type { LocalRead } from '../../replica/pending.ts'
+import { notLeader } from '../../replica/refusals.ts'
 import type { Store } from '../../replica/store.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
+import {
+  type CheckJobsRequest,
+  checkJobsRequest,
+  type CheckJobsResponse,
+  checkJobsResponse,
+} from '../../wire/access/limits.ts'
 import { type ErrorDetail, invalid, toError } from '../../wire/errors/error-detail.ts'
 import {
   type LeaseListRequest,
@@ -17,8 +26,9 @@ import {
   MAX_LISTED,
   MAX_QUEUE_DEPTH,
 } from '../../wire/admin/locks.ts'
+import { prefixEnd } from '../../wire/keys/range.ts'
 import type { ReadResponse } from '../../wire/keys/reads.ts'
-import { leaseListMethod, locksMethod, usageMethod } from '../../wire/services.ts'
+import { checkJobsMethod, leaseListMethod, locksMethod, usageMethod } from '../../wire/services.ts'
 import {
   MAX_USAGE_ROWS,
   type UsageReport,
@@ -109,8 +119,36 @@ const LEASES: Method<LeaseListRequest, LeaseListResponse> = {
   },
 }
 
-/** `Cluster.Usage`, `Cluster.Locks` and `Cluster.Leases`. Any user may call them, and sees the keys they may read. */
-export const INSPECTION_METHODS: readonly Method<unknown, unknown>[] = Object.freeze([USAGE, LOCKS, LEASES])
+/** No rate limit applies, so that a listing can always say that it is incomplete. */
+const CHECK_JOBS: Method<CheckJobsRequest, CheckJobsResponse> = {
+  path: checkJobsMethod.path,
+  request: checkJobsRequest,
+  response: checkJobsResponse,
+  kind: 'read',
+  class: 'probe',
+  execute(request, { replica }) {
+    const { detailsGuard, machine, status } = replica
+    const { body, user } = request
+    if (status.role !== 'leader')
+      return request.fail(notLeader(status, () => replica.leaderHint()?.clientAddress ?? ''))
+    const denied = machine.accessControl.refusalOf(user, ANY_USER)
+    if (denied !== undefined) return request.fail(denied)
+    const readable = machine.accessControl.permittedKeys(user, 'read')
+    const isListed = (prefix: Uint8Array): boolean => {
+      const [outer, from] = prefix.length < body.prefix.length ? [prefix, body.prefix] : [body.prefix, prefix]
+      return startsWith(from, outer) && readable?.within({ from, to: prefixEnd(from) }).length !== 0
+    }
+    request.succeed({ incomplete: detailsGuard.prefixesLackingDetails(machine).some(isListed) })
+  },
+}
+
+/** Any user may call these methods of `Cluster`, and sees the keys they may read. */
+export const INSPECTION_METHODS: readonly Method<unknown, unknown>[] = Object.freeze([
+  USAGE,
+  LOCKS,
+  LEASES,
+  CHECK_JOBS,
+])
 
 type Submitter = Pick<Router, 'submit'>
 
@@ -129,6 +167,14 @@ export function listLeases(
   caller: Caller,
 ): Promise<LeaseListResponse> {
   return submit(router, LEASES, request, caller)
+}
+
+export function checkJobs(
+  router: Submitter,
+  request: CheckJobsRequest,
+  caller: Caller,
+): Promise<CheckJobsResponse> {
+  return submit(router, CHECK_JOBS, request, caller)
 }
 
 function submit<Body, Result>(

@@ -1,9 +1,15 @@
-import { UnavailableError } from '../../common/errors.ts'
+import { BalsaError, UnavailableError } from '../../common/errors.ts'
 import type { LimitsResponse } from '../../wire/access/limits.ts'
 import { type HeldLock, type HeldLocks, readHeldLocks } from '../../coordination/lock-holders.ts'
 import { type LocksRequest, MAX_LISTED } from '../../wire/admin/locks.ts'
 import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
-import { limitsMethod, locksMethod, type UnaryMethod, usageMethod } from '../../wire/services.ts'
+import {
+  checkJobsMethod,
+  limitsMethod,
+  locksMethod,
+  type UnaryMethod,
+  usageMethod,
+} from '../../wire/services.ts'
 import type { UsageReport, UsageRequest } from '../../wire/admin/usage.ts'
 import { callEndpoints, type OperatorOptions } from './operator-call.ts'
 
@@ -12,7 +18,7 @@ export { type QuotaUsage, usageRatio } from '../../wire/access/limits.ts'
 export { type Contender, MAX_LISTED } from '../../wire/admin/locks.ts'
 export { MAX_USAGE_ROWS, type Usage, type UsageReport } from '../../wire/admin/usage.ts'
 
-/** Reads the reports behind `balsa du` and `balsa lock ls`. The timeout applies to each request. */
+/** Reads the reports behind `balsa du`, `balsa job ls` and `balsa lock ls`. The timeout applies to each request. */
 export class InspectionClient {
   readonly #options: OperatorOptions
   readonly #signal: AbortSignal
@@ -39,6 +45,18 @@ export class InspectionClient {
     return this.#call(limitsMethod, {})
   }
 
+  /** True if a quota may keep failed and running jobs out of a listing. Older releases cannot tell. */
+  async mayLackJobs(prefix: Uint8Array): Promise<boolean> {
+    const isTooOld = ({ diagnosis }: BalsaError): boolean =>
+      diagnosis === 'METHOD_UNKNOWN' || diagnosis === 'OLDER_RELEASE'
+    try {
+      return (await this.#call(checkJobsMethod, { prefix }, isTooOld)).incomplete
+    } catch (error) {
+      if (error instanceof BalsaError && isTooOld(error)) return false
+      throw error
+    }
+  }
+
   /** Lists up to `limit` locks, which may take several requests. */
   async locks({ prefix, limit, waiters }: Omit<LocksRequest, 'after'>): Promise<HeldLocks> {
     const locks: HeldLock[] = []
@@ -55,11 +73,12 @@ export class InspectionClient {
   async #call<Request, Response>(
     method: UnaryMethod<Request, Response>,
     request: Request,
+    isFinal?: (error: BalsaError) => boolean,
   ): Promise<Response> {
     const options = { ...this.#options, endpoints: this.#endpoints }
     const { endpoint, response } = await callEndpoints(method, request, options, {
       isWrite: false,
-      retries: (error) => error instanceof UnavailableError,
+      retries: (error) => error instanceof UnavailableError && !isFinal?.(error),
       signal: this.#signal,
     })
     this.#endpoints = [endpoint, ...this.#options.endpoints]

@@ -1,5 +1,10 @@
 import type { Clock } from '../../common/clock.ts'
-import { type BalsaError, type ErrorCode, InvalidArgumentError } from '../../common/errors.ts'
+import {
+  type BalsaError,
+  countsAsFailure,
+  type ErrorCode,
+  InvalidArgumentError,
+} from '../../common/errors.ts'
 import { type TraceContext, validTrace } from '../../wire/exchange/trace-context.ts'
 import type { Reporter } from './reporter.ts'
 
@@ -82,7 +87,8 @@ export class Observation {
     )
   }
 
-  end(error?: BalsaError): void {
+  end(refusal?: BalsaError): void {
+    const error = countsAsFailure(refusal) ? refusal : undefined
     const result = {
       durationMs: this.#clock.now() - this.#startedAt,
       attempts: this.#attempts,

@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer'
+import { checkJobs } from '../../api/balsa/inspection.ts'
 import { rangeOf } from '../../kv/access/permissions.ts'
 import { MIB } from '../../common/units.ts'
 import { jobAt, jobIdOf, type JobInfo, type JobReader } from '../../coordination/job-record.ts'
@@ -15,7 +16,7 @@ const MAX_KEYS = 20_000
 const MAX_LOOKUPS = 500
 const MAX_BYTES = 2 * MIB
 
-/** Returns the API method for the Jobs page. Like the Keys page, it reads this node's applied state. */
+/** Returns the API methods for the Jobs page. Like the Keys page, the list reads this node's applied state. */
 export function jobMethods(deps: ConsoleDeps): Methods<keyof JobsApi> {
   const store = new ConsoleStore(deps.router, 'stale')
   const { isAllowed, batches } = readableKeys(deps, store)
@@ -38,6 +39,8 @@ export function jobMethods(deps: ConsoleDeps): Methods<keyof JobsApi> {
   }
 
   return {
+    checkJobs: (request, caller) => checkJobs(deps.router, { prefix: parseBytes(request, 'prefix') }, caller),
+
     async jobs(request, caller) {
       const prefix = parseBytes(request, 'prefix')
       const jobs: JobInfo[] = []

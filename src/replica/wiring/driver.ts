@@ -14,6 +14,7 @@ import { LogTrimmer } from '../state/log-trimmer.ts'
 import type { InstallState } from '../state/snapshot-installer.ts'
 import type { SnapshotSender } from '../state/snapshot-sender.ts'
 import { startUpkeep, type UpkeepSettings } from '../state/upkeep.ts'
+import { DetailsGuard } from '../writes/details-guard.ts'
 import { ClusterClock, ownEntries } from '../writes/own-entries.ts'
 import { KeptResponses, type KeptResponsesDeps } from '../health/kept-responses.ts'
 import { Stamper, isAddedStamp } from '../writes/stamper.ts'
@@ -25,7 +26,7 @@ export type DriverParts = Omit<
   'connectedPeers' | 'guard' | 'notes' | 'reads' | 'snapshots' | 'stamper'
 > &
   HeartbeatNotesDeps &
-  Omit<RequestGuardDeps, 'responses'> &
+  Omit<RequestGuardDeps, 'detailsGuard' | 'responses'> &
   KeptResponsesDeps & {
     readonly checkpointer: Checkpointer
     readonly compaction: Pick<CompactionSchedule, 'due' | 'isPressed' | 'isWaiting'>
@@ -50,7 +51,10 @@ export interface DriverConfig extends DriverSettings, UpkeepSettings {
 }
 
 /** Builds the driver, and what subscribes to it: watches, leases, the leader's own entries and upkeep. */
-export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: Driver; watches: Watches } {
+export function wireDriver(
+  parts: DriverParts,
+  config: DriverConfig,
+): { detailsGuard: DetailsGuard; driver: Driver; watches: Watches } {
   const { checkpointer, clock, compaction, events, fastWrites, leaderLookup, levels, lifecycle, log } = parts
   const { logWrites, memory, peers, raft, randomBytes, scheduler, servingGuard, snapshotSender } = parts
   const { spaceGuard, state, transport } = parts
@@ -89,8 +93,9 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
       return position
     },
   }
+  const detailsGuard = new DetailsGuard(clock)
   const guard = new RequestGuard(
-    { levels, peers, responses, servingGuard, spaceGuard, state },
+    { detailsGuard, levels, peers, responses, servingGuard, spaceGuard, state },
     config.tlsCa !== undefined,
   )
   const driver: Driver = new Driver(
@@ -136,7 +141,7 @@ export function wireDriver(parts: DriverParts, config: DriverConfig): { driver: 
     for (const listener of events.stamped.listeners) listener()
   })
   startUpkeep({ checkpointer, clock, driver, events, state, trimmer }, config)
-  return { driver, watches }
+  return { detailsGuard, driver, watches }
 }
 
 function wireStamper({ clock, events, levels, state }: DriverParts): Stamper {

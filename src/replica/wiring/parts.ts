@@ -36,6 +36,7 @@ import { StateDigests } from '../health/state-checker.ts'
 import { ReplicaEvents } from '../events.ts'
 import type { Scheduler } from '../../common/scheduler.ts'
 import { coreOptions, tickMsOf } from './core-options.ts'
+import type { DetailsGuard } from '../writes/details-guard.ts'
 import { wireDriver } from './driver.ts'
 import type { ErrorHandler } from '../../common/error-handler.ts'
 import type { Driver } from '../driver.ts'
@@ -91,6 +92,7 @@ interface GuardParts {
 
 /** The driver, and what keeps the state on disk. */
 interface DrivenParts {
+  readonly detailsGuard: DetailsGuard
   readonly driver: Driver
   readonly store: Store
   readonly watches: Watches
@@ -249,7 +251,7 @@ function drivenParts(
     firstId: seed * 2 ** 20,
   })
   const compaction = new CompactionSchedule(state, clock, historyLimit, config)
-  const { driver, watches } = wireDriver(
+  const { detailsGuard, driver, watches } = wireDriver(
     {
       clock,
       digests,
@@ -290,7 +292,17 @@ function drivenParts(
   memory?.onFailure((error) => driver.fail(error))
   const snapshotReceiver = new ReplicaSnapshotReceiver({ clock, directory, driver, logger, raft })
   const store = new Store(driver, config, compaction)
-  return { applied, checkpointer, compaction, driver, snapshotReceiver, snapshotSender, store, watches }
+  return {
+    applied,
+    checkpointer,
+    compaction,
+    detailsGuard,
+    driver,
+    snapshotReceiver,
+    snapshotSender,
+    store,
+    watches,
+  }
 }
 
 function lifecycleParts(

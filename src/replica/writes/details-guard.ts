@@ -1,32 +1,58 @@
+import type { Clock } from '../../common/clock.ts'
+import { DEFAULT_REMEMBER_MS } from '../../coordination/job-record.ts'
 import { quotePrefix } from '../../kv/limit-changes.ts'
 import { quotaRefusal } from '../../kv/quota-guard.ts'
-import type { StateMachine } from '../../kv/types.ts'
+import { startsWith } from '../../kv/quota-meters.ts'
+import type { MeteredQuota, StateMachine } from '../../kv/types.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { optionalDetailsIn } from '../../coordination/job-transactions.ts'
 import type { Quota, QuotaUsage } from '../../wire/access/limits.ts'
 import { only } from '../../coordination/lock-transactions.ts'
 import { keyString } from '../../wire/keys/transaction.ts'
-import type { Transaction } from '../../wire/types.ts'
+import type { KeyEntry, Transaction } from '../../wire/types.ts'
 import type { PendingWrite } from '../pending.ts'
 
 type Size = Pick<QuotaUsage, 'keys' | 'bytes'>
 
 const NO_SIZE: Size = Object.freeze({ keys: 0, bytes: 0 })
 
-/** Details that were admitted, but are not yet part of the usage of their quotas. */
+/** The charge for a new job with a short id. */
+const TYPICAL_CHARGE: Size = Object.freeze({ keys: 3, bytes: 512 })
+
+/** The charge for a write that was admitted, but is not yet part of the usage of its quotas. */
 interface Reservation extends Size {
   readonly request: PendingWrite['request']
   readonly quotas: readonly Quota[]
 }
 
 /**
- * Keeps the details of jobs out of the second half of a quota, which is for records and the application's data. Callers
- * go on without details after a refusal. It is decided ahead of the log, so replicas need not agree on the rule.
+ * Lets the details of jobs take at most half of the room that other keys leave in a quota. That is the same as
+ * charging them twice. Callers go on without details after a refusal. It is decided ahead of the log, so replicas need
+ * not agree on the rule.
  */
 export class DetailsGuard {
+  readonly #clock: Clock
   /** Oldest first. Without them, a whole burst of jobs would see the same usage. */
   readonly #reservations: Reservation[] = []
   readonly #reserved = new WeakMap<Quota, Size>()
+  /** The time of the last refusal, by the quota's prefix. */
+  readonly #refusedAt = new Map<string, number>()
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /**
+   * The prefixes under which failed and running jobs may be unlisted. Only this node knows of its refusals, so a quota
+   * that has no room now counts too.
+   */
+  prefixesLackingDetails(machine: StateMachine): Uint8Array[] {
+    const since = this.#clock.now() - DEFAULT_REMEMBER_MS
+    for (const [prefix, at] of this.#refusedAt) if (at < since) this.#refusedAt.delete(prefix)
+    const full = machine.quotas.filter((usage) => !fits(usage, NO_SIZE, TYPICAL_CHARGE))
+    const refused = [...this.#refusedAt.keys()].map((prefix) => Buffer.from(prefix, 'latin1'))
+    return [...full.map(({ quota }) => quota.prefix), ...refused]
+  }
 
   /** @param waiting the number of writes that are admitted, but not yet applied */
   admit(
@@ -37,33 +63,23 @@ export class DetailsGuard {
   ): ErrorDetail | undefined {
     const put = optionalDetailsIn(transaction)
     if (put === undefined || !machine.hasQuota([keyString(put.key)])) return undefined
-    const { key, value } = put
     // The write will be denied, and must not reveal a quota.
-    if (machine.accessControl.refusalOf(request?.user, { read: [], write: [only(key)] })) return undefined
-    const replacedBytes = machine.sizeOf(key)
-    const keys = replacedBytes === 0 ? 1 : 0
-    const bytes = key.length + value.length - replacedBytes
-    if (bytes <= 0) return undefined
+    if (machine.accessControl.refusalOf(request?.user, { read: [], write: [only(put.key)] })) return undefined
+    if (growthOf([put], machine).bytes <= 0) return undefined
+    // A claim also puts the keys of locks.
+    const others = transaction.then.flatMap((step) => (step.type === 'put' && step !== put ? step : []))
+    const charge = growthOf([put, put, ...others], machine)
     this.#releaseEnded(machine.applied.index, waiting)
-    const usages = machine.quotas.filter(({ quota }) => isEnforcedOn(key, quota))
-    const tight = usages.find((usage) => this.#exceedsHalf(usage, { keys, bytes }))
-    if (tight !== undefined)
-      return quotaRefusal(
-        `no room for a job's details: they would take prefix ${quotePrefix(tight.quota.prefix)} over half of its quota`,
-      )
-    const reservation = { request, quotas: usages.map(({ quota }) => quota), keys, bytes }
+    const usages = machine.quotas.filter(({ quota }) => startsWith(put.key, quota.prefix))
+    const tight = usages.find((usage) => !fits(usage, this.#reserved.get(usage.quota) ?? NO_SIZE, charge))
+    if (tight !== undefined) {
+      this.#refusedAt.set(keyString(tight.quota.prefix), this.#clock.now())
+      return detailsRefusal(tight.quota)
+    }
+    const reservation = { request, quotas: usages.map(({ quota }) => quota), ...charge }
     this.#reservations.push(reservation)
     this.#count(reservation, 1)
     return undefined
-  }
-
-  #exceedsHalf(usage: QuotaUsage, growth: Size): boolean {
-    const reserved = this.#reserved.get(usage.quota) ?? NO_SIZE
-    // New details come with the key of a lock, which becomes the record.
-    const keys = usage.keys + 2 * (reserved.keys + growth.keys)
-    const bytes = usage.bytes + reserved.bytes + growth.bytes
-    const { maxKeys, maxBytes } = usage.quota
-    return (maxKeys > 0 && growth.keys > 0 && keys > maxKeys / 2) || (maxBytes > 0 && bytes > maxBytes / 2)
   }
 
   #releaseEnded(appliedIndex: number, waiting: number): void {
@@ -81,6 +97,25 @@ export class DetailsGuard {
   }
 }
 
-function isEnforcedOn(key: Uint8Array, { mode, prefix }: Quota): boolean {
-  return mode === 'enforce' && Buffer.compare(prefix, key.subarray(0, prefix.length)) === 0
+function growthOf(puts: readonly Pick<KeyEntry, 'key' | 'value'>[], machine: StateMachine): Size {
+  const growth = { keys: 0, bytes: 0 }
+  for (const { key, value } of puts) {
+    const replacedBytes = machine.sizeOf(key)
+    if (replacedBytes === 0) growth.keys++
+    growth.bytes += key.length + value.length - replacedBytes
+  }
+  return growth
+}
+
+function fits(usage: MeteredQuota, reserved: Size, charge: Size): boolean {
+  const { mode, maxKeys, maxBytes } = usage.quota
+  const keys = usage.keys + usage.detailsKeys + reserved.keys + charge.keys
+  const bytes = usage.bytes + usage.detailsBytes + reserved.bytes + charge.bytes
+  const exceeds = (maxKeys > 0 && charge.keys > 0 && keys > maxKeys) || (maxBytes > 0 && bytes > maxBytes)
+  return mode !== 'enforce' || !exceeds
+}
+
+function detailsRefusal({ prefix }: Quota): ErrorDetail {
+  const cause = `details may take only half of the room that other keys leave under ${quotePrefix(prefix)}`
+  return { ...quotaRefusal(`no room for a job's details: ${cause}`), diagnosis: 'DETAILS_DROPPED' }
 }

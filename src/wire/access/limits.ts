@@ -117,6 +117,21 @@ export const limitsResponse: Codec<LimitsResponse> = message<LimitsResponse>({
   rateLimits: [2, list(rateLimit, 'rate limits')],
 })
 
+export interface CheckJobsRequest {
+  readonly prefix: Uint8Array
+}
+
+export interface CheckJobsResponse {
+  /** True if failed and running jobs may be unlisted, because a quota had no room for their details. */
+  readonly incomplete: boolean
+}
+
+export const checkJobsRequest: Codec<CheckJobsRequest> = message<CheckJobsRequest>({ prefix: [1, bytes] })
+
+export const checkJobsResponse: Codec<CheckJobsResponse> = message<CheckJobsResponse>({
+  incomplete: [1, bool],
+})
+
 /** The request of Cluster.Limits, and the response of Cluster.SetLimit. */
 export const emptyMessage: Codec<object> = message<object>({})
 

@@ -3,6 +3,8 @@ import { hostname } from 'node:os'
 import { after, before, describe, it } from 'node:test'
 import { candidatesFor } from '../../../src/cli/completion/candidates.ts'
 import { COMMANDS } from '../../../src/cli/program.ts'
+import { InspectionClient } from '../../../src/client/admin/inspection.ts'
+import { callConsole } from '../../support/console.ts'
 import { allFeatures, LiveCluster } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa, realWorld } from '../support/balsa.ts'
@@ -78,5 +80,64 @@ describe('balsa job', () => {
     const { exitCode, text } = await run('job', 'forget', 'd/1', '--json')
     assert.deepEqual([exitCode, text], [1, '{"forgotten":false}\n'])
     assert.equal((await client.runOnce('d/1', () => {})).ran, true)
+  })
+})
+
+describe('a list of jobs under a quota', () => {
+  it('says that it is incomplete, on any node, under a rate limit, and to those who may read the jobs', async () => {
+    await using cluster = await LiveCluster.start(temporaryDirectory(), 3, 'job-quota')
+    await allFeatures(cluster.nodes)
+    const { client } = cluster
+    const { leader } = await client.status()
+    const follower = cluster.nodes.find(({ id }) => id !== leader)!.clientAddress
+    const run = (line: string) => balsa('--endpoints', follower, '--timeout', '1m', ...line.split(' '))
+    const fail = (id: string) => assert.rejects(client.runOnce(id, () => Promise.reject(new Error('failed'))))
+    async function isIncomplete(operands: string): Promise<boolean> {
+      const { exitCode, text, errors } = await run(`job ls ${operands} --json`)
+      const { incomplete = false } = JSON.parse(text) as { incomplete?: boolean }
+      assert.equal(exitCode, 0)
+      assert.match(errors, incomplete ? /warning: failed and running jobs may be missing/ : /^$/)
+      return incomplete
+    }
+
+    await run('quota set team/ --keys 10')
+    await client.putMany(Array.from({ length: 6 }, (_, i) => [`team/data/${i}`, '']))
+    assert.equal(await isIncomplete('team/'), false)
+    await fail('team/jobs/listed')
+    assert.equal(await isIncomplete('team/'), true)
+    await fail('team/jobs/dropped')
+    await client.deleteRange({ prefix: 'team/data/' })
+    await run('rate-limit set * --requests 1000')
+    assert.match((await run('job ls te --state failed')).text, /^id .*\nteam\/jobs\/listed .*\n$/)
+    for (const prefix of ['te', 'team/jobs/']) assert.equal(await isIncomplete(prefix), true)
+    for (const operands of ['other/', 'team/ --state done']) assert.equal(await isIncomplete(operands), false)
+    assert.deepEqual(await callConsole(follower, 'checkJobs', { prefix: '' }), { incomplete: true })
+
+    const password = 'secret'
+    for (const [user, prefix] of [['root'], ['ada', 'team/jobs/'], ['bob', 'other/']] as const) {
+      await client.changeAccessControl({ action: 'addUser', user, password })
+      if (prefix !== undefined) {
+        await client.changeAccessControl({ action: 'addRole', role: user })
+        await client.changeAccessControl({
+          action: 'grantPermission',
+          role: user,
+          range: { prefix },
+          read: true,
+        })
+      }
+      await client.changeAccessControl({ action: 'grantRole', user, role: user })
+    }
+    await client.changeAccessControl({ action: 'enable' })
+    const check = (user?: string) =>
+      new InspectionClient(
+        {
+          endpoints: [follower],
+          timeoutMs: 60_000,
+          login: user === undefined ? undefined : { user, password },
+        },
+        new AbortController().signal,
+      ).mayLackJobs(Buffer.from(''))
+    assert.deepEqual([await check('ada'), await check('bob')], [true, false])
+    await assert.rejects(check(), { code: 'UNAUTHENTICATED' })
   })
 })

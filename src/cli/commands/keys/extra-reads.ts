@@ -1,6 +1,8 @@
 import { growingPages } from '../../../client/keys/page-growth.ts'
 import type { ScanOptions } from '../../../client/keys/scan.ts'
 import { HAS_NO_RATE_LIMITS } from '../../../client/network/rate-limit-probe.ts'
+import { BalsaError, PermissionDeniedError } from '../../../common/errors.ts'
+import { messageOf } from '../../failure.ts'
 import type { Call } from '../../with-client.ts'
 
 const MIN_TIMEOUT_MS = 4000
@@ -17,4 +19,30 @@ export function mayReadExtra(call: Call): Promise<boolean> {
 export function longScan(call: Call): ScanOptions {
   if (call.options.timeoutMs < MIN_TIMEOUT_MS) return {}
   return growingPages(performance, () => mayReadExtra(call).catch(() => false))
+}
+
+/**
+ * Runs a lookup that serves only a warning or a hint, and so must not fail the command. Resolves to undefined if it
+ * fails, and says so unless the user lacks the permission.
+ *
+ * @param subject completes "could not check"
+ * @param lookUp gets a shorter timeout, because the command's own requests must still wait out an outage
+ */
+export async function tryLookup<Result>(
+  call: Call,
+  subject: string,
+  lookUp: (call: Call) => Promise<Result>,
+): Promise<Result | undefined> {
+  try {
+    return await lookUp({ ...call, options: { ...call.options, timeoutMs: lookupTimeoutMs(call) } })
+  } catch (error) {
+    if (!(error instanceof BalsaError)) throw error
+    if (!(error instanceof PermissionDeniedError))
+      call.warnAtEnd?.(`could not check ${subject}: ${messageOf(error)}`)
+    return undefined
+  }
+}
+
+function lookupTimeoutMs({ options }: Call): number {
+  return Math.ceil(options.timeoutMs / 2)
 }

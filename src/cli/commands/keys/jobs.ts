@@ -1,4 +1,5 @@
 import { type Command, Option } from 'commander'
+import { InspectionClient } from '../../../client/admin/inspection.ts'
 import { JOB_STATES, type JobInfo, latestJobs } from '../../../client/jobs/admin.ts'
 import { formatCount } from '../../../common/format.ts'
 import type { Invocation } from '../../context.ts'
@@ -6,11 +7,13 @@ import { ExitCode } from '../../failure.ts'
 import { integerParser } from '../../input/option-values.ts'
 import { formatTime } from '../../input/times.ts'
 import { formatRoundedDuration } from '../../input/values.ts'
+import { warn } from '../../mistakes.ts'
 import { fitColumns, type FittedColumn } from '../../output/columns.ts'
 import { explainWait } from '../../output/progress.ts'
 import { createColors } from '../../output/terminal.ts'
 import { interruptible } from '../../signals.ts'
 import { type Call, printExitReason, printResult, printTable, withClient } from '../../with-client.ts'
+import { tryLookup } from './extra-reads.ts'
 
 /** The leases of this many jobs can be looked up in one request. */
 const MAX_LIMIT = 10_000
@@ -64,8 +67,16 @@ export function addJob(program: Command, invocation: Invocation): void {
     )
 }
 
-async function list(call: Call, prefix: string, flags: ListFlags, signal: AbortSignal): Promise<number> {
+async function list(call: Call, prefix: string, flags: ListFlags, interrupt: AbortSignal): Promise<number> {
+  const signal = call.options.signal ? AbortSignal.any([interrupt, call.options.signal]) : interrupt
   const { jobs, total } = await findLatest(call, prefix, flags, signal)
+  // A job that is done is listed without its details too.
+  const incomplete = flags.state !== 'done' && (await mayLackJobs(call, prefix, signal))
+  if (incomplete)
+    await warn(
+      call.invocation.context,
+      'failed and running jobs may be missing: a quota has left no room for their details. See `balsa quota ls`',
+    )
   if (total === 0 && !call.options.json) {
     const kind = flags.state === undefined ? 'jobs' : `${flags.state} jobs`
     const place = prefix === '' ? '' : ` under "${prefix}"`
@@ -82,7 +93,7 @@ async function list(call: Call, prefix: string, flags: ListFlags, signal: AbortS
   const width = context.stdout.isTTY === true ? context.stdout.columns || 80 : Infinity
   const table = fitColumns(filled, width, createColors(context)).join('\n')
   const more = total > jobs.length
-  await printTable(call, { jobs: jobs.map(jsonJob), total, more }, table)
+  await printTable(call, { jobs: jobs.map(jsonJob), total, more, ...(incomplete && { incomplete }) }, table)
   if (more) {
     const shown = `showing the latest ${formatCount(jobs.length)} of ${formatCount(total)} jobs`
     await printExitReason(call, `${shown}: give a longer prefix, --state or a higher --limit`)
@@ -90,14 +101,19 @@ async function list(call: Call, prefix: string, flags: ListFlags, signal: AbortS
   return ExitCode.Ok
 }
 
+function mayLackJobs(call: Call, prefix: string, signal: AbortSignal): Promise<boolean | undefined> {
+  return tryLookup(call, 'whether a quota keeps jobs out of this list', ({ options }) =>
+    new InspectionClient(options, signal).mayLackJobs(Buffer.from(prefix)),
+  )
+}
+
 /** Ids need not sort by time, so this reads all jobs. It holds at most twice the limit in memory. */
 async function findLatest(
   { client, options, invocation }: Call,
   prefix: string,
   { limit, state }: ListFlags,
-  interrupt: AbortSignal,
+  signal: AbortSignal,
 ): Promise<{ jobs: ListedJob[]; total: number }> {
-  const signal = options.signal ? AbortSignal.any([interrupt, options.signal]) : interrupt
   const callOptions = { timeoutMs: options.timeoutMs, signal }
   let found: JobInfo[] = []
   let total = 0

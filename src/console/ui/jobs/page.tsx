@@ -20,7 +20,7 @@ export function JobsPage({ params }: PageProps) {
   const [prefix, setPrefix] = useState(params.get('prefix') ?? '')
   useLayoutEffect(() => setPrefix(params.get('prefix') ?? ''), [params])
   const [state, setState] = useState('')
-  const { jobs, total, isComplete, leftMs, error, reload } = useJobs(unescapeKey(prefix), state)
+  const { jobs, total, isComplete, lacksDetails, leftMs, error, reload } = useJobs(unescapeKey(prefix), state)
   const count = (total > jobs.length ? `${formatCount(jobs.length)} of ` : '') + pluralize(total, 'job')
   return (
     <div class="tables">
@@ -45,6 +45,11 @@ export function JobsPage({ params }: PageProps) {
         <button onClick={reload}>Refresh</button>
       </header>
       <ErrorNotice error={error} />
+      {lacksDetails && (
+        <p class="notice warn">
+          Failed and running jobs may be missing: a quota has left no room for their details.
+        </p>
+      )}
       <section class="card">
         <header>
           <h2>Latest jobs</h2>

@@ -11,6 +11,8 @@ interface JobListing {
   /** The number of jobs found, including those that are not listed. */
   readonly total: number
   readonly isComplete?: boolean
+  /** True if a quota may keep failed and running jobs out of the list. */
+  readonly lacksDetails?: boolean
   /** The remaining milliseconds of the jobs' leases, by id. */
   readonly leftMs?: Readonly<Record<string, number>>
   readonly error?: Error
@@ -46,6 +48,9 @@ export function useJobs(prefix: Bytes, state: string): JobListing & { readonly r
       }
       const leases = found.jobs.flatMap(({ lease }) => lease ?? [])
       if (leases.length > 0) show({ leftMs: await call('leaseTimes', { leases }, signal) })
+      // The list works without a leader, which the console reports elsewhere.
+      const checked = await call('checkJobs', { prefix }, signal).catch(() => undefined)
+      if (checked?.incomplete) show({ lacksDetails: true })
     }
     search().catch((error: Error) => show({ error }))
     return () => controller.abort()
