@@ -163,22 +163,3 @@ export async function printExitReason(call: Call, message: string): Promise<void
   const { stderr } = call.invocation.context
   if (!call.options.json) await write(stderr, `balsa: ${escapeField(message, stderr)}\n`)
 }
-
-/** Mentions `--prefix` if a missing key is a prefix of other keys. A failed lookup only omits the hint. */
-export async function suggestPrefix(
-  call: Call,
-  prefix: Uint8Array,
-  verb: string,
-  revision: number,
-): Promise<void> {
-  const { json, consistency, timeoutMs } = call.options
-  if (json) return
-  const options = { consistency, revision, limit: 1, keysOnly: true, timeoutMs: Math.min(timeoutMs, 1000) }
-  try {
-    const { done } = await call.client.scan({ prefix }, options)[Symbol.asyncIterator]().next()
-    if (!done)
-      await printExitReason(call, `other keys start with this prefix; add --prefix to ${verb} all of them`)
-  } catch (error) {
-    if (!(error instanceof BalsaError)) throw error
-  }
-}

@@ -224,22 +224,39 @@ describe('balsa delete', () => {
 
 describe('balsa cas', () => {
   const succeeding: FakeOptions = {
-    methods: { cas: () => Promise.resolve({ succeeded: true, revision: 8 }) },
+    methods: {
+      cas: () => Promise.resolve({ succeeded: true, revision: 8 }),
+      transaction: () =>
+        Promise.resolve({ succeeded: true, revision: 8, results: [{ entries: [], more: false }, {}] }),
+    },
   }
-  const forms: [string[], unknown][] = [
-    [['cas', 'k', 'old', 'new'], { value: 'old' }],
-    [['cas', 'k', '--if-revision', '12', 'new'], { modRevision: 12 }],
-    [['cas', '--if-revision', '12', 'k', 'new'], { modRevision: 12 }],
-    [['cas', 'k', '--absent', 'new'], { absent: true }],
-    [['cas', 'k', '--absent', '--', 'new'], { absent: true }],
-    [['cas', 'k', '--if-revision=12', 'new', '--timeout', '5s'], { modRevision: 12 }],
-    [['cas', '--', 'k', 'old', 'new'], { value: 'old' }],
+  const ifAbsent = ['cas', 'k', { absent: true }, 'new', DEFAULTS]
+  const guarded = (condition: object, value = 'new') => [
+    'transaction',
+    {
+      if: [{ key: 'k', ...condition }],
+      then: [
+        { scan: { key: 'k' }, keysOnly: true },
+        { put: 'k', value },
+      ],
+      else: [{ get: 'k' }],
+    },
+    DEFAULTS,
   ]
-  for (const [args, condition] of forms) {
+  const forms: [string[], unknown][] = [
+    [['cas', 'k', 'old', 'new'], guarded({ value: 'old' })],
+    [['cas', 'k', '--if-revision', '12', 'new'], guarded({ modRevision: 12 })],
+    [['cas', '--if-revision', '12', 'k', 'new'], guarded({ modRevision: 12 })],
+    [['cas', 'k', '--absent', 'new'], ifAbsent],
+    [['cas', 'k', '--absent', '--', 'new'], ifAbsent],
+    [['cas', 'k', '--if-revision=12', 'new', '--timeout', '5s'], guarded({ modRevision: 12 })],
+    [['cas', '--', 'k', 'old', 'new'], guarded({ value: 'old' })],
+  ]
+  for (const [args, request] of forms) {
     it(`accepts ${args.join(' ')}`, async () => {
       const world = fakeWorld(succeeding)
       assert.equal(await world.run(...args), 0)
-      assert.deepEqual(world.calls, [['cas', 'k', condition, 'new', { ...DEFAULTS, previous: true }]])
+      assert.deepEqual(world.calls, [request])
       assert.equal(world.stdout.text, 'OK (revision 8)\n')
     })
   }
@@ -253,15 +270,23 @@ describe('balsa cas', () => {
   it('reads the old or the new value from standard input', async () => {
     const old = fakeWorld({ ...succeeding, stdin: 'x' })
     await old.run('cas', 'k', '-', 'new')
-    assert.deepEqual(old.calls[0]!.slice(1, 4), ['k', { value: 'x' }, 'new'])
+    assert.deepEqual(old.calls, [guarded({ value: 'x' })])
     const fresh = fakeWorld({ ...succeeding, stdin: 'x' })
     await fresh.run('cas', 'k', 'old', '-')
-    assert.deepEqual(fresh.calls[0]!.slice(1, 4), ['k', { value: 'old' }, 'x'])
+    assert.deepEqual(fresh.calls, [guarded({ value: 'old' }, 'x')])
+  })
+
+  it('swaps a key for which a transaction is too large', async () => {
+    const transaction = () => Promise.reject(new InvalidArgumentError('too large'))
+    const world = fakeWorld({ methods: { ...succeeding.methods, transaction } })
+    assert.equal(await world.run('cas', 'k', 'old', 'new'), 0)
+    assert.deepEqual(world.calls[1], ['cas', 'k', { value: 'old' }, 'new', DEFAULTS])
+    assert.match(world.stderr.text, /warning: could not check .* TTL or lease: too large/)
   })
 
   it('exits with 1 and shows the current state if the condition fails', async () => {
-    const current = entry('k', 'other', 5)
-    const methods = { cas: () => Promise.resolve({ succeeded: false, revision: 8, current }) }
+    const results = [{ entry: entry('k', 'other', 5) }]
+    const methods = { transaction: () => Promise.resolve({ succeeded: false, revision: 8, results }) }
     const world = fakeWorld({ methods })
     assert.equal(await world.run('cas', 'k', 'old', 'new'), 1)
     assert.equal(world.stdout.text, '')

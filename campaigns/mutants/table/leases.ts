@@ -84,6 +84,14 @@ export const LEASES: readonly Mutant[] = [
     caughtBy: STATE,
   },
   {
+    name: 'lease-lookup-downloads-values',
+    mistake: 'A command downloads values to learn their leases',
+    edits: [
+      { file: 'src/client/keys/transaction.ts', find: 'operation.keysOnly ?? false', replace: 'false' },
+    ],
+    caughtBy: tests('cli/keys/lifetimes'),
+  },
+  {
     name: 'key-back-in-its-lease',
     mistake: 'After a restart, a key reverts to the lease of an older change',
     edits: [

@@ -78,7 +78,13 @@ export type Operation =
   /** Deletes a key or a range. With `previous`, returns the deleted entries. */
   | { readonly delete: Bytes | Range; readonly previous?: boolean | undefined }
   | { readonly get: Bytes }
-  | { readonly scan: Range; readonly limit?: number | undefined; readonly reverse?: boolean | undefined }
+  | {
+      readonly scan: Range
+      readonly limit?: number | undefined
+      readonly reverse?: boolean | undefined
+      /** Leave all values empty. */
+      readonly keysOnly?: boolean | undefined
+    }
   | { readonly transaction: TransactionBody }
 
 export interface TransactionBody {
@@ -232,12 +238,12 @@ const OPERATIONS = Object.freeze({
   delete: ['previous'],
   increment: ['by', 'ttlMs', 'min', 'max'],
   get: [],
-  scan: ['limit', 'reverse'],
+  scan: ['limit', 'reverse', 'keysOnly'],
   transaction: [],
 } as const)
 const KINDS = Object.keys(OPERATIONS) as (keyof typeof OPERATIONS)[]
 const OPERATION_FIELDS = new Set<string>([...KINDS, ...Object.values(OPERATIONS).flat()])
-const FLAGS = ['previous', 'reverse'] as const
+const FLAGS = ['previous', 'reverse', 'keysOnly'] as const
 
 /**
  * An operation in wire format, and a function that reads its result. Both use copies, because the caller may mutate
@@ -440,6 +446,7 @@ function prepareStep(input: ExtendedOperation, namespace: Namespace, level: numb
       ...namespace.range(rangeToRead(operation.scan)),
       limit,
       reverse: operation.reverse ?? false,
+      keysOnly: operation.keysOnly ?? false,
     }
     return {
       step: { type: 'range', ...WHOLE_RANGE, ...query },

@@ -6,7 +6,8 @@ export const HAS_NO_RATE_LIMITS = Symbol.for('balsa.hasNoRateLimits')
 
 /** True if a node's hello says that the cluster has no rate limits. Unlike a request, a hello counts against none. */
 export function hasNoRateLimits(
-  { addresses, dispatcher, runtime, timeoutMs }: ClientDeps,
+  { addresses, dispatcher, runtime }: ClientDeps,
+  timeoutMs: number,
   signal: AbortSignal | undefined,
 ): Promise<boolean> {
   const { clock, connector, keepAlive } = runtime

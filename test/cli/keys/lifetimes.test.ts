@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import type { Socket } from 'node:net'
 import { after, before, beforeEach, describe, it } from 'node:test'
 import { splitWords } from '../../../src/cli/input/shell-words.ts'
-import { BalsaClient, type TransactionBody } from '../../../src/index.ts'
+import { BalsaClient, TimeoutError, type TransactionBody } from '../../../src/index.ts'
 import { callConsole } from '../../support/console.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
@@ -79,12 +81,54 @@ describe('a command that copies or rewrites an expiring key', () => {
     const connect: FakeOptions['connect'] = async (options) =>
       new BalsaClient({ ...options, hooks: { onEnd: ({ name }) => void calls.push(name) } })
     await run('import -', { stdin, connect })
+    await run('get a/', { connect }, 1)
+    await run('delete a/', { connect }, 1)
+    assert.match((await run('cas a/plain old new', { connect })).text, /^OK/)
     // A slow command also checks the status, which is never limited.
     assert.deepEqual(
       calls.filter((name) => name !== 'status'),
-      ['putMany'],
+      ['putMany', 'read', 'delete', 'transaction'],
     )
   })
+
+  for (const [line, warning] of [
+    ['cas b/x/1 --if-revision REVISION new', /no longer expires/],
+    ['cas b/x/1 --if-revision REVISION new --keep-ttl', undefined],
+    ['put b/x/1 new b/x/9 new --keep-ttl', undefined],
+    ['import - --keep-ttl', undefined],
+    ['import -', /overwriting 2 keys/],
+    ['copy b/y/ b/x/ --overwrite', /2 keys .* will no longer expire/],
+  ] as const)
+    it(`downloads no value to learn a lease: ${line}`, async () => {
+      const large = 'x'.repeat(100_000)
+      await client.putMany({ 'b/x/2': '', 'b/x/3': '', 'b/x/4': '', 'b/y/1': 'new', 'b/y/9': 'new' })
+      const { revision } = await client.putMany({ 'b/x/1': large, 'b/x/9': large }, { leaseId: lease })
+      const sockets: Socket[] = []
+      const onSocket = (message: unknown) => void sockets.push((message as { socket: Socket }).socket)
+      subscribe('net.client.socket', onSocket)
+      const input = '{"key":"b/x/1","value":"new"}\n{"key":"b/x/9","value":"new"}\n'
+      const { errors } = await run(line.replace('REVISION', `${revision}`), { stdin: input }).finally(() =>
+        unsubscribe('net.client.socket', onSocket),
+      )
+      const bytes = sockets.reduce((sum, { bytesRead }) => sum + bytesRead, 0)
+      assert.ok(bytes > 0 && bytes < large.length, `received ${bytes} bytes`)
+      if (warning) assert.match(errors, warning)
+      const entry = (await client.get('b/x/1'))!
+      assert.deepEqual([entry.text(), entry.lease], ['new', warning ? undefined : lease])
+    })
+
+  for (const [line, method] of [
+    ['import -', 'scan'],
+    ['changes a/ --from-revision 1 --until 0s', 'revisionAt'],
+  ] as const)
+    it(`goes on if the lookup for a warning fails, and says so: ${line}`, async () => {
+      const fail = () => {
+        throw new TimeoutError('no response')
+      }
+      const connect: FakeOptions['connect'] = async (options) =>
+        Object.assign(new BalsaClient(options), { [method]: fail })
+      assert.match((await run(line, { stdin, connect })).errors, /warning: could not check .*: no response/)
+    })
 
   for (const line of ['export a/ -', 'archive get a/'])
     it(`warns, or records the time left: ${line}`, async () => {

@@ -1,9 +1,11 @@
 import { type Command, Option } from 'commander'
 import type { CasResult, Entry } from '../../../client/calls/results.ts'
+import type { If, Operation, TransactionBody } from '../../../client/keys/transaction.ts'
+import { InvalidArgumentError } from '../../../common/errors.ts'
 import type { CliContext, Invocation } from '../../context.ts'
 import { durationOption, MAX_TTL_DAYS, parseRevision } from '../../input/option-values.ts'
 import { OperandOption, TextArgument } from '../../command-line.ts'
-import { ExitCode, UsageError } from '../../failure.ts'
+import { ExitCode, messageOf, UsageError } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
 import {
   addNotationOptions,
@@ -17,9 +19,15 @@ import {
 } from '../../input/values.ts'
 import { warn } from '../../mistakes.ts'
 import { type Call, printExitReason, printResult, withClient } from '../../with-client.ts'
-import { type KeepTtlFlag, latest, untilUncontended } from './lifetimes.ts'
+import { type KeepTtlFlag, untilUncontended } from './lifetimes.ts'
 
 type Condition = { readonly absent: true } | { readonly modRevision: number } | { readonly value: Uint8Array }
+
+interface Swap {
+  readonly key: Uint8Array
+  readonly condition: Condition
+  readonly value: Uint8Array
+}
 
 interface CasOptions extends NotationFlags, KeepTtlFlag {
   readonly ifRevision?: number
@@ -59,13 +67,11 @@ export function addCas(program: Command, invocation: Invocation): void {
     const key = decode(keyArg, notation)
     const { condition, newValue } = await parseOperands(valueArgs, flags, notation, invocation.context)
     await withClient(command, invocation, async (call) => {
-      const options = {
-        ...callOptions(call.options),
-        ...(flags.ttl === undefined ? { previous: true } : { ttlMs: flags.ttl }),
-      }
-      const { succeeded, revision, current, previous } = await (flags.keepTtl
-        ? casKeepingLease(key, condition, newValue, call)
-        : call.client.cas(key, condition, newValue, options))
+      const { succeeded, revision, current, previous } = await swap(
+        { key, condition, value: newValue },
+        flags,
+        call,
+      )
       if (succeeded) {
         if (previous?.lease !== undefined)
           await warn(
@@ -84,27 +90,52 @@ export function addCas(program: Command, invocation: Invocation): void {
   })
 }
 
-function casKeepingLease(
-  key: Uint8Array,
-  condition: Condition,
-  value: Uint8Array,
-  call: Call,
-): Promise<CasResult> {
+/** The result has `previous`, without its value, only if the key may have lost a lease. */
+async function swap(request: Swap, { keepTtl, ttl: ttlMs }: CasOptions, call: Call): Promise<CasResult> {
+  const { key, condition, value } = request
+  const options = { ...callOptions(call.options), ...(ttlMs !== undefined && { ttlMs }) }
+  if (ttlMs !== undefined || 'absent' in condition) return call.client.cas(key, condition, value, options)
+  if (keepTtl) return swapKeepingLease(request, call)
+  try {
+    return await compare(request, [{ put: key, value }], call)
+  } catch (error) {
+    // A transaction is larger than a cas, and the size of its response is limited.
+    if (!(error instanceof InvalidArgumentError) || error.outcomeUnknown) throw error
+    const result = await call.client.cas(key, condition, value, options)
+    if (result.succeeded)
+      call.warnAtEnd?.(`could not check whether the key had a TTL or lease: ${messageOf(error)}`)
+    return result
+  }
+}
+
+function swapKeepingLease(request: Swap, call: Call): Promise<CasResult> {
   return untilUncontended<CasResult>(call, async () => {
-    const { revision, entries } = await call.client.read([key], latest(call))
-    const [current] = entries
-    if (!holds(condition, current)) return { succeeded: false, revision, ...(current && { current }) }
+    const compared = await compare(request, [], call)
+    if (!compared.succeeded) return compared
     // The same value may be written again with another lease.
-    const unchanged = current ? { modRevision: current.modRevision } : condition
-    const options = { ...callOptions(call.options), leaseId: current?.lease }
-    const result = await call.client.cas(key, unchanged, value, options)
+    const { modRevision, lease } = compared.previous!
+    const options = { ...callOptions(call.options), leaseId: lease }
+    const result = await call.client.cas(request.key, { modRevision }, request.value, options)
     return result.succeeded ? result : undefined
   })
 }
 
-function holds(condition: Condition, entry: Entry | undefined): boolean {
-  if ('value' in condition) return entry !== undefined && Buffer.compare(entry.value, condition.value) === 0
-  return (entry?.modRevision ?? 0) === ('absent' in condition ? 0 : condition.modRevision)
+/**
+ * Runs operations if the condition holds, and learns the key's lease in the same request. A cas could return that only
+ * together with the old value.
+ */
+async function compare(
+  { key, condition }: Swap,
+  operations: readonly Operation[],
+  { client, options }: Call,
+): Promise<CasResult> {
+  const check: If = 'absent' in condition ? { key, exists: false } : { key, ...condition }
+  const then: Operation[] = [{ scan: { key }, keysOnly: true }, ...operations]
+  const body: TransactionBody = { if: [check], then, else: [{ get: key }] }
+  const { succeeded, revision, results } = await client.transaction(body, callOptions(options))
+  const found = results[0]!
+  const entry = 'entries' in found ? found.entries[0] : 'entry' in found ? found.entry : undefined
+  return { succeeded, revision, ...(entry && (succeeded ? { previous: entry } : { current: entry })) }
 }
 
 async function parseOperands(

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander'
 import type { Change } from '../../../client/calls/results.ts'
 import type { RevisionAtTime } from '../../../client/keys/times.ts'
-import { CompactedError } from '../../../common/errors.ts'
+import { CompactedError, InvalidArgumentError } from '../../../common/errors.ts'
 import { type Invocation, print, write } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { parseRevision } from '../../input/option-values.ts'
@@ -21,6 +21,7 @@ import { escapeField } from '../../output/escape.ts'
 import { countKeys, nameKeys } from '../../output/key-names.ts'
 import { formatRevisionTime, jsonRevisionTime } from '../../output/revision-times.ts'
 import { type Call, withClient } from '../../with-client.ts'
+import { tryExtraRead } from './extra-reads.ts'
 import { UndoPlan } from './undo-plan.ts'
 import { mayBeTooEarly, rethrowWithHeldLevel } from './as-of.ts'
 
@@ -125,28 +126,25 @@ function lastBefore({ revision, revisionBefore = revision }: RevisionAtTime): nu
 }
 
 /** Finds the revision at one end of the interval, and warns if the times there are unreliable. */
-async function lookUp(
-  atMs: number | undefined,
-  { client, options, invocation }: Call,
-): Promise<RevisionAtTime | undefined> {
+async function lookUp(atMs: number | undefined, call: Call): Promise<RevisionAtTime | undefined> {
   if (atMs === undefined) return undefined
-  const { timeoutMs, signal } = options
-  try {
-    const point = await client.revisionAt(new Date(atMs), { timeoutMs, signal })
-    if (!point.ambiguous && !mayBeTooEarly(point)) return point
-    const problem = point.ambiguous
-      ? 'occurred more than once, because a clock was set back'
-      : 'is in a period without exact times'
-    await warn(
-      invocation.context,
-      `${formatTime(atMs)} ${problem}; check the changes around revision ${point.revision}`,
-    )
-    return point
-  } catch (error) {
-    // Listing the changes fails too, unless none can be missing.
-    if (error instanceof CompactedError) return undefined
-    throw error
-  }
+  const subject = `whether the times around ${formatTime(atMs)} are exact`
+  const point = await tryExtraRead(call, subject, ({ client, options: { timeoutMs, signal } }) =>
+    client.revisionAt(new Date(atMs), { timeoutMs, signal }).catch((error: unknown) => {
+      // Listing the changes fails too, unless none can be missing.
+      if (error instanceof CompactedError || error instanceof InvalidArgumentError) return undefined
+      throw error
+    }),
+  )
+  if (point === undefined || (!point.ambiguous && !mayBeTooEarly(point))) return point
+  const problem = point.ambiguous
+    ? 'occurred more than once, because a clock was set back'
+    : 'is in a period without exact times'
+  await warn(
+    call.invocation.context,
+    `${formatTime(atMs)} ${problem}; check the changes around revision ${point.revision}`,
+  )
+  return point
 }
 
 /** Returns false if there are no changes. */

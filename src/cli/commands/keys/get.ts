@@ -20,7 +20,7 @@ import {
   notationOf,
   formatTimeLeft,
 } from '../../input/values.ts'
-import { type Call, printExitReason, suggestPrefix, withClient } from '../../with-client.ts'
+import { type Call, printExitReason, withClient } from '../../with-client.ts'
 import type { ReadOptions } from '../../../client/calls/arguments.ts'
 import {
   formatRevision,
@@ -30,7 +30,7 @@ import {
 } from '../../output/revision-times.ts'
 import { addAsOfOptions, asOf, type AsOf, type AsOfFlags } from './as-of.ts'
 import { inBatches, liveLeases } from './lifetimes.ts'
-import { longScan } from './extra-reads.ts'
+import { longScan, suggestPrefix } from './extra-reads.ts'
 
 const TAB = Buffer.from('\t')
 const NEWLINE = Buffer.from('\n')

@@ -10,7 +10,7 @@ import {
 } from '../../../common/errors.ts'
 import { callOptions } from '../../global-options.ts'
 import type { Call } from '../../with-client.ts'
-import { mayReadExtra } from './extra-reads.ts'
+import { tryExtraRead } from './extra-reads.ts'
 
 /** A range's leases are looked up in batches, limited to this many entries and this many bytes of values. */
 const BATCH_ENTRIES = 1000
@@ -59,25 +59,20 @@ export function ignoreEndedLease(error: unknown): undefined {
   throw error
 }
 
-/**
- * The keys that have a lease now. This is only for warnings, so it finds none if the lookup is refused, or could use up
- * a rate limit.
- */
+/** The keys that have a lease now. This is only for warnings, so it finds none if the lookup fails or is skipped. */
 export async function expiringAmong(keys: readonly Uint8Array[], call: Call): Promise<Uint8Array[]> {
-  try {
-    if (!(await mayReadExtra(call))) return []
-    const leases = await leaseIdsOf(keys, call)
-    return keys.filter((_, i) => leases[i] !== undefined)
-  } catch (error) {
-    // Going on during an outage would double the command's timeout.
-    if (error instanceof BalsaError && !['TIMEOUT', 'UNAVAILABLE'].includes(error.code)) return []
-    throw error
-  }
+  if (keys.length === 0) return []
+  const leases = await tryExtraRead(call, 'whether overwritten keys had a TTL or lease', (brief) =>
+    leaseIdsOf(keys, brief),
+  )
+  return keys.filter((_, i) => leases?.[i] !== undefined)
 }
 
-/** The current lease of each key. Keys that are close together are scanned, which spares reading their values. */
+/**
+ * The current lease of each key, without reading any value. Keys that are close together are scanned. Others need a
+ * transaction, which is one request for any number of ranges, but goes through the log.
+ */
 async function leaseIdsOf(keys: readonly Uint8Array[], call: Call): Promise<(string | undefined)[]> {
-  if (keys.length === 0) return []
   const sorted = keys.toSorted((a, b) => Buffer.compare(a, b))
   const range = { from: sorted[0]!, to: keyAfter(sorted.at(-1)!) }
   const limit = 2 * keys.length
@@ -90,7 +85,9 @@ async function leaseIdsOf(keys: readonly Uint8Array[], call: Call): Promise<(str
     // The keys in between may be forbidden, and the range's end may be too long.
     if (!(error instanceof PermissionDeniedError || error instanceof InvalidArgumentError)) throw error
   }
-  return (await call.client.getMany(keys, latest(call))).map((entry) => entry?.lease)
+  const then = keys.map((key) => ({ scan: { key }, keysOnly: true }))
+  const { results } = await call.client.transaction({ then }, callOptions(call.options))
+  return results.map((result) => ('entries' in result ? result.entries[0]?.lease : undefined))
 }
 
 /** The options of a read that a write depends on. */
