@@ -227,7 +227,11 @@ describe('balsa cas', () => {
     methods: {
       cas: () => Promise.resolve({ succeeded: true, revision: 8 }),
       transaction: () =>
-        Promise.resolve({ succeeded: true, revision: 8, results: [{ entries: [], more: false }, {}] }),
+        Promise.resolve({
+          succeeded: true,
+          revision: 8,
+          results: [{ entries: [], more: false }, {}] as never,
+        }),
     },
   }
   const ifAbsent = ['cas', 'k', { absent: true }, 'new', DEFAULTS]

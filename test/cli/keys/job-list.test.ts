@@ -88,8 +88,8 @@ describe('a list of jobs under a quota', () => {
     await using cluster = await LiveCluster.start(temporaryDirectory(), 3, 'job-quota')
     await allFeatures(cluster.nodes)
     const { client } = cluster
-    const { leader } = await client.status()
-    const follower = cluster.nodes.find(({ id }) => id !== leader)!.clientAddress
+    const { nodes } = await client.status()
+    const follower = nodes.find(({ role }) => role === 'follower')!.clientAddress
     const run = (line: string) => balsa('--endpoints', follower, '--timeout', '1m', ...line.split(' '))
     const fail = (id: string) => assert.rejects(client.runOnce(id, () => Promise.reject(new Error('failed'))))
     async function isIncomplete(operands: string): Promise<boolean> {
