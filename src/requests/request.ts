@@ -46,7 +46,7 @@ export interface Method<Body, Result> {
     node: {
       store: Store
       callers: Pick<Callers, 'hasToken'>
-      replica: Pick<Replica, 'detailsGuard' | 'leaderHint' | 'machine' | 'status' | 'wallClock'>
+      replica: Pick<Replica, 'leaderHint' | 'machine' | 'status' | 'wallClock'>
     },
   ): Promise<void> | void
   /**

@@ -8,7 +8,7 @@ import {
   transferAtLeader,
 } from '../api/balsa/cluster-service.ts'
 import { ExchangeService } from '../api/balsa/exchange/service.ts'
-import { INSPECTION_METHODS } from '../api/balsa/inspection.ts'
+import { INSPECTION_METHODS, jobCheckMethod } from '../api/balsa/inspection.ts'
 import { limitMethods } from '../api/balsa/limit-methods.ts'
 import { locksRoutes } from '../api/balsa/locks/service.ts'
 import { nodeLogLevel } from '../api/balsa/log-level-service.ts'
@@ -209,6 +209,7 @@ function balsaApis(
       ...Object.values(KV_METHODS),
       ...Object.values(atLeader),
       ...INSPECTION_METHODS,
+      jobCheckMethod(replica),
       ...limitMethods(replica),
       explainTokenAtLeader(replica, deps.externalTokens, callers),
       ...clients.methods(),

@@ -5,6 +5,7 @@ import type { LongWork } from '../../kv/long-work.ts'
 import type { Inspector } from '../../kv/types.ts'
 import type { LocalRead } from '../../replica/pending.ts'
 import { notLeader } from '../../replica/refusals.ts'
+import type { Replica } from '../../replica/replica.ts'
 import type { Store } from '../../replica/store.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import {
@@ -119,36 +120,34 @@ const LEASES: Method<LeaseListRequest, LeaseListResponse> = {
   },
 }
 
-/** No rate limit applies, so that a listing can always say that it is incomplete. */
-const CHECK_JOBS: Method<CheckJobsRequest, CheckJobsResponse> = {
-  path: checkJobsMethod.path,
-  request: checkJobsRequest,
-  response: checkJobsResponse,
-  kind: 'read',
-  class: 'probe',
-  execute(request, { replica }) {
-    const { detailsGuard, machine, status } = replica
-    const { body, user } = request
-    if (status.role !== 'leader')
-      return request.fail(notLeader(status, () => replica.leaderHint()?.clientAddress ?? ''))
-    const denied = machine.accessControl.refusalOf(user, ANY_USER)
-    if (denied !== undefined) return request.fail(denied)
-    const readable = machine.accessControl.permittedKeys(user, 'read')
-    const isListed = (prefix: Uint8Array): boolean => {
-      const [outer, from] = prefix.length < body.prefix.length ? [prefix, body.prefix] : [body.prefix, prefix]
-      return startsWith(from, outer) && readable?.within({ from, to: prefixEnd(from) }).length !== 0
-    }
-    request.succeed({ incomplete: detailsGuard.prefixesLackingDetails(machine).some(isListed) })
-  },
+/** `Cluster.CheckJobs`. No rate limit applies, so that a listing can always say that it is incomplete. */
+export function jobCheckMethod(replica: Replica): Method<CheckJobsRequest, CheckJobsResponse> {
+  return {
+    path: checkJobsMethod.path,
+    request: checkJobsRequest,
+    response: checkJobsResponse,
+    kind: 'read',
+    class: 'probe',
+    execute(request) {
+      const { detailsGuard, machine, status } = replica
+      const { body, user } = request
+      if (status.role !== 'leader')
+        return request.fail(notLeader(status, () => replica.leaderHint()?.clientAddress ?? ''))
+      const denied = machine.accessControl.refusalOf(user, ANY_USER)
+      if (denied !== undefined) return request.fail(denied)
+      const readable = machine.accessControl.permittedKeys(user, 'read')
+      const isListed = (prefix: Uint8Array): boolean => {
+        const [outer, from] =
+          prefix.length < body.prefix.length ? [prefix, body.prefix] : [body.prefix, prefix]
+        return startsWith(from, outer) && readable?.within({ from, to: prefixEnd(from) }).length !== 0
+      }
+      request.succeed({ incomplete: detailsGuard.prefixesLackingDetails(machine).some(isListed) })
+    },
+  }
 }
 
-/** Any user may call these methods of `Cluster`, and sees the keys they may read. */
-export const INSPECTION_METHODS: readonly Method<unknown, unknown>[] = Object.freeze([
-  USAGE,
-  LOCKS,
-  LEASES,
-  CHECK_JOBS,
-])
+/** `Cluster.Usage`, `Cluster.Locks` and `Cluster.Leases`. Any user may call them, and sees the keys they may read. */
+export const INSPECTION_METHODS: readonly Method<unknown, unknown>[] = Object.freeze([USAGE, LOCKS, LEASES])
 
 type Submitter = Pick<Router, 'submit'>
 
@@ -171,10 +170,11 @@ export function listLeases(
 
 export function checkJobs(
   router: Submitter,
+  replica: Replica,
   request: CheckJobsRequest,
   caller: Caller,
 ): Promise<CheckJobsResponse> {
-  return submit(router, CHECK_JOBS, request, caller)
+  return submit(router, jobCheckMethod(replica), request, caller)
 }
 
 function submit<Body, Result>(

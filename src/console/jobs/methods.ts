@@ -39,7 +39,8 @@ export function jobMethods(deps: ConsoleDeps): Methods<keyof JobsApi> {
   }
 
   return {
-    checkJobs: (request, caller) => checkJobs(deps.router, { prefix: parseBytes(request, 'prefix') }, caller),
+    checkJobs: (request, caller) =>
+      checkJobs(deps.router, deps.replica, { prefix: parseBytes(request, 'prefix') }, caller),
 
     async jobs(request, caller) {
       const prefix = parseBytes(request, 'prefix')
