@@ -133,8 +133,9 @@ export interface AcquiredTurn {
 }
 
 export function keyGoneError(key: string): AbortedError {
+  const escaped = JSON.stringify(key).slice(1, -1)
   return new AbortedError(
-    `the key ${JSON.stringify(key)} was deleted or replaced, or its lease was revoked or has expired`,
+    `the key ${escaped} was deleted or replaced, or its lease was revoked or has expired`,
   )
 }
 

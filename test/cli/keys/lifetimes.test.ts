@@ -117,6 +117,22 @@ describe('a command that copies or rewrites an expiring key', () => {
       assert.deepEqual([entry.text(), entry.lease], ['new', warning ? undefined : lease])
     })
 
+  it('compares a value that is too large for the response of a transaction', async () => {
+    await using roomy = await startLiveNode({ maxRequestBytes: '12MiB', maxValueBytes: '10MiB' })
+    await allFeatures([roomy])
+    await using writer = new BalsaClient({
+      endpoints: [roomy.clientAddress],
+      timeoutMs: 30_000,
+      limits: { maxValueBytes: 2 ** 23, maxRequestBytes: 12 * 2 ** 20 },
+    })
+    await writer.put('large', 'x'.repeat(6 * 2 ** 20), { ttlMs: HOUR_MS })
+    for (const flags of [[], ['--keep-ttl']]) {
+      const at = ['--endpoints', roomy.clientAddress, '--timeout', '30s']
+      const { exitCode, errors } = await balsaIn(realWorld(), ...at, 'cas', 'large', 'old', 'new', ...flags)
+      assert.deepEqual([exitCode, errors.slice(0, 18)], [1, 'balsa: not changed'])
+    }
+  })
+
   for (const [line, method] of [
     ['import -', 'scan'],
     ['changes a/ --from-revision 1 --until 0s', 'revisionAt'],

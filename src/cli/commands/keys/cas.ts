@@ -19,7 +19,7 @@ import {
 } from '../../input/values.ts'
 import { warn } from '../../mistakes.ts'
 import { type Call, printExitReason, printResult, withClient } from '../../with-client.ts'
-import { type KeepTtlFlag, untilUncontended } from './lifetimes.ts'
+import { type KeepTtlFlag, latest, untilUncontended } from './lifetimes.ts'
 
 type Condition = { readonly absent: true } | { readonly modRevision: number } | { readonly value: Uint8Array }
 
@@ -110,7 +110,10 @@ async function swap(request: Swap, { keepTtl, ttl: ttlMs }: CasOptions, call: Ca
 
 function swapKeepingLease(request: Swap, call: Call): Promise<CasResult> {
   return untilUncontended<CasResult>(call, async () => {
-    const compared = await compare(request, [], call)
+    const compared = await compare(request, [], call).catch((error: unknown) => {
+      if (!(error instanceof InvalidArgumentError)) throw error
+      return compareHere(request, call)
+    })
     if (!compared.succeeded) return compared
     // The same value may be written again with another lease.
     const { modRevision, lease } = compared.previous!
@@ -136,6 +139,18 @@ async function compare(
   const found = results[0]!
   const entry = 'entries' in found ? found.entries[0] : 'entry' in found ? found.entry : undefined
   return { succeeded, revision, ...(entry && (succeeded ? { previous: entry } : { current: entry })) }
+}
+
+/** For an expected or current value that is too large for a transaction. */
+async function compareHere({ key, condition }: Swap, call: Call): Promise<CasResult> {
+  const { revision, entries } = await call.client.read([key], latest(call))
+  const [current] = entries
+  if (current === undefined) return { succeeded: false, revision }
+  const succeeded =
+    'value' in condition
+      ? Buffer.compare(current.value, condition.value) === 0
+      : 'modRevision' in condition && current.modRevision === condition.modRevision
+  return succeeded ? { succeeded, revision, previous: current } : { succeeded, revision, current }
 }
 
 async function parseOperands(

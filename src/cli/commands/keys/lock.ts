@@ -3,7 +3,7 @@ import type { Leadership, Lock } from '../../../client/locks/locks.ts'
 import type { QueueOptions } from '../../../client/locks/queue.ts'
 import { ownerOfDetails } from '../../../client/jobs/admin.ts'
 import { MAX_LISTED } from '../../../client/admin/inspection.ts'
-import { BalsaError, JobNotRecordedError, LockLostError } from '../../../common/errors.ts'
+import { type BalsaError, JobNotRecordedError, LockLostError } from '../../../common/errors.ts'
 import { type Invocation, writeLines, writeRaw } from '../../context.ts'
 import { durationOption, integerParser, parseCount, MAX_TTL_DAYS } from '../../input/option-values.ts'
 import {
@@ -25,6 +25,7 @@ import { accessAdvice } from '../../output/access-advice.ts'
 import { formatRoundedDuration } from '../../input/values.ts'
 import type { Logger } from '../../../client/monitoring/reporter.ts'
 import { quote } from '../../input/shell-words.ts'
+import { tryExtraRead } from './extra-reads.ts'
 
 /** A supervisor signals the processes of a service one by one, within this many milliseconds. */
 const SIGNAL_SPREAD_MS = 100
@@ -185,24 +186,21 @@ async function runOnce(
   return ExitCode.Ok
 }
 
-/** A failed lookup only makes the text less precise. */
-async function skipCause({ client, options: { timeoutMs } }: Call, id: string): Promise<string> {
+/** A lookup that fails or is skipped only makes the text less precise. */
+async function skipCause(call: Call, id: string): Promise<string> {
   const hasRun = (expiry: string): string =>
     `has already run, and its record ${expiry}. To run it again, use \`balsa job forget ${quote(id)}\``
-  try {
+  const lookUp = async ({ client, options: { timeoutMs } }: Call): Promise<string | undefined> => {
     const record = await client.get(`${id}/done`, { timeoutMs })
-    const owner = ownerOfDetails(id)
-    if (record === undefined && owner !== undefined)
-      return `is not a job, but holds the details of the job ${owner}`
-    if (record !== undefined) {
-      if (record.lease === undefined) return hasRun('never expires')
-      const [lease] = await client.leases({ ids: [record.lease], timeoutMs })
-      if (lease !== undefined) return hasRun(`expires in ${formatRoundedDuration(lease.leftMs)}`)
+    if (record === undefined) {
+      const owner = ownerOfDetails(id)
+      return owner === undefined ? undefined : `is not a job, but holds the details of the job ${owner}`
     }
-  } catch (error) {
-    if (!(error instanceof BalsaError)) throw error
+    if (record.lease === undefined) return hasRun('never expires')
+    const [lease] = await client.leases({ ids: [record.lease], timeoutMs })
+    return lease && hasRun(`expires in ${formatRoundedDuration(lease.leftMs)}`)
   }
-  return hasRun('expires as set by --remember')
+  return (await tryExtraRead(call, "the job's record", lookUp)) ?? hasRun('expires as set by --remember')
 }
 
 /**
