@@ -7,7 +7,7 @@ import type { EndedCall } from '../client/monitoring/hooks.ts'
 import type { Logger } from '../client/monitoring/reporter.ts'
 import type { ClusterStatus } from '../client/admin/status.ts'
 import { checkMajority } from './majority-check.ts'
-import { checkPrefixes } from './mistakes.ts'
+import { checkPrefixes, warn } from './mistakes.ts'
 
 /** Passed to the action of every command that connects to a cluster. */
 export interface Call {
@@ -16,6 +16,8 @@ export interface Call {
   readonly options: GlobalOptions
   /** Reports progress that was made without `client`. */
   readonly progressed?: () => void
+  /** Prints a warning when the command ends, unless it fails without progress. Only the first is printed. */
+  readonly warnAtEnd?: (message: string) => void
 }
 
 /** These move much data, so they slow down to a rate limit instead of timing out. */
@@ -81,19 +83,23 @@ export async function withClient(
     if (!options.isTimeoutGiven && !hasProgressed) noMajority.abort(found)
     else if (!options.json) await writeLines(context.stderr, `balsa: ${found.message}; still trying`)
   })
+  let finalWarning: string | undefined
   try {
     invocation.exitCode = await action({
       invocation,
       client,
       options: { ...options, signal: noMajority.signal },
       progressed,
+      warnAtEnd: (message) => void (finalWarning ??= message),
     })
+    hasProgressed = true
   } catch (error) {
     throw problem === undefined ? error : withClusterProblem(error, problem)
   } finally {
     finished.abort()
     if (client !== context.shellClient) await client.close()
     await majorityCheck
+    if (finalWarning !== undefined && hasProgressed) await warn(context, finalWarning)
   }
 }
 
@@ -154,23 +160,4 @@ export async function printTable(call: Call, result: unknown, table: string): Pr
 export async function printExitReason(call: Call, message: string): Promise<void> {
   const { stderr } = call.invocation.context
   if (!call.options.json) await writeLines(stderr, `balsa: ${message}`)
-}
-
-/** Mentions `--prefix` if a missing key is a prefix of other keys. A failed lookup only omits the hint. */
-export async function suggestPrefix(
-  call: Call,
-  prefix: Uint8Array,
-  verb: string,
-  revision: number,
-): Promise<void> {
-  const { json, consistency, timeoutMs } = call.options
-  if (json) return
-  const options = { consistency, revision, limit: 1, keysOnly: true, timeoutMs: Math.min(timeoutMs, 1000) }
-  try {
-    const { done } = await call.client.scan({ prefix }, options)[Symbol.asyncIterator]().next()
-    if (!done)
-      await printExitReason(call, `other keys start with this prefix; add --prefix to ${verb} all of them`)
-  } catch (error) {
-    if (!(error instanceof BalsaError)) throw error
-  }
 }
