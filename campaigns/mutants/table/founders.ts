@@ -75,6 +75,6 @@ export const FOUNDERS: readonly Mutant[] = [
         replace: `return spans`,
       },
     ],
-    caughtBy: tests('campaigns/sim/recovery.slow'),
+    caughtBy: tests('standby/successor'),
   },
 ]
