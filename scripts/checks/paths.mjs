@@ -263,6 +263,14 @@ export const PATHS = {
     'src/client/',
     'src/cli/commands/keys/lock.ts',
   ],
+  'released-commands': [
+    'campaigns/released-commands/',
+    'campaigns/release/previous.ts',
+    'src/cli/commands/',
+    'src/cli/with-client.ts',
+    'src/replica/writes/details-guard.ts',
+    'src/requests/rate-limits/',
+  ],
   site: ['test/site/', 'site/', 'src/cli/run.ts', 'src/cli/program.ts', 'docs/', '**/*.md'],
   release: [
     'campaigns/release/',

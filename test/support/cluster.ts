@@ -29,6 +29,8 @@ export interface ProcessOptions {
   /** A wrapper program and its arguments, such as a tracer, that runs the node. */
   readonly under?: readonly string[]
   readonly env?: Readonly<Record<string, string>>
+  /** The script of the `balsa` command, to run another release. */
+  readonly cli?: string
 }
 
 /** How a node's process exited. */
@@ -78,7 +80,7 @@ export class TestNode {
   /**
    * Starts the node's process, which always exits with the test process. `flags` take precedence over the node's own.
    */
-  start(flags: Flags = {}, { under = [], env = {} }: ProcessOptions = {}): void {
+  start(flags: Flags = {}, { under = [], env = {}, cli = CLI }: ProcessOptions = {}): void {
     assert.equal(this.#process, undefined, `${this.id} runs already`)
     const own = {
       '--id': this.id,
@@ -89,7 +91,7 @@ export class TestNode {
     }
     const args = Object.entries({ ...own, ...this.#flags, ...flags }).flat()
     const node = process.env.BALSA_NODE ?? process.execPath
-    const [program, ...rest] = [...under, node, CLI, 'serve', '--with-parent', ...args]
+    const [program, ...rest] = [...under, node, cli, 'serve', '--with-parent', ...args]
     const child = spawn(program!, rest, {
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
       env: { ...process.env, ...env },
