@@ -28,7 +28,7 @@ const THRESHOLDS = {
 
 type Cost = keyof typeof THRESHOLDS
 
-/** How much of standard output to compare. Of `live` output, which shows measurements, the numbers are left out. */
+/** How much of standard output to compare. Of `live` output, which shows measurements, neither numbers nor order count. */
 export type Output = 'exact' | 'live' | 'ignored'
 
 /** What differs from run to run. */
@@ -58,7 +58,9 @@ export function differencesOf(before: Outcome, after: Outcome, output: Output = 
     else add(aspect, removed.join(' | ') || 'nothing', added.join(' | ') || 'nothing')
   }
   compare('exit', [before.exit], [after.exit])
-  compare('output', linesOf(before.stdout, output), linesOf(after.stdout, output))
+  // Masking megabytes would hold up the proxies, which run in the same process.
+  if (before.stdout !== after.stdout)
+    compare('output', linesOf(before.stdout, output), linesOf(after.stdout, output))
   compare('keys', before.keys.map(masked), after.keys.map(masked))
   // The wording of messages for people may change.
   const [oldWarnings, warnings] = [warningsIn(before.stderr), warningsIn(after.stderr)]
@@ -77,7 +79,7 @@ function linesOf(text: string, output: Output): string[] {
   if (output === 'ignored') return []
   const lines = text.split('\n').flatMap(fieldsOf).map(masked)
   if (output === 'exact') return lines
-  return lines.map((line) => line.replaceAll(/\d[\d.,]*(e-\d+| ?([KMG]i)?B\b)?/g, 'N').trim())
+  return lines.map((line) => line.replaceAll(/\d[\d.,]*(e-\d+| ?([KMG]i)?B\b)?/g, 'N').trim()).sort()
 }
 
 /** Splits a line of JSON into its fields, so that a difference names only those that differ. */

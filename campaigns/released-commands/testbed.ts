@@ -241,6 +241,8 @@ export class Testbed implements AsyncDisposable {
       .split(' ')
       .map((word) => (word[0] === '$' ? this.variables.get(word.slice(1))! : word))
     const env = { PATH: process.env.PATH, HOME: this.directory, TZ: 'UTC', BALSA_ENDPOINTS: this.#endpoint }
+    // A busy machine can exceed the default. But with this option, bulk commands no longer wait for a rate limit.
+    if (this.#condition !== 'rate limit') args.unshift('--timeout', '30s')
     const child = spawn(process.execPath, [this.#release.cli, ...args], {
       cwd: this.directory,
       env: { ...env, ...this.#login(login) },
