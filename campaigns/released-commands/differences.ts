@@ -28,8 +28,12 @@ const THRESHOLDS = {
 
 type Cost = keyof typeof THRESHOLDS
 
-/** How much of standard output to compare. Of `live` output, which shows measurements, neither numbers nor order count. */
-export type Output = 'exact' | 'live' | 'ignored'
+/** What cannot be compared for a particular command. */
+export interface Tolerance {
+  /** In `live` output, which shows measurements, neither numbers nor order count. */
+  readonly output?: 'live' | 'ignored'
+  readonly ignoredCost?: Cost
+}
 
 /** What differs from run to run. */
 const MASKS: readonly (readonly [RegExp, string])[] = [
@@ -47,7 +51,11 @@ const MASKS: readonly (readonly [RegExp, string])[] = [
 ]
 
 /** What a user would notice after replacing the command and the node. Lower costs and new warnings break nothing. */
-export function differencesOf(before: Outcome, after: Outcome, output: Output = 'exact'): string[] {
+export function differencesOf(
+  before: Outcome,
+  after: Outcome,
+  { output, ignoredCost }: Tolerance = {},
+): string[] {
   const differences: string[] = []
   const add = (aspect: string, old: string | number, current: string | number): void =>
     void differences.push(`${aspect}: ${old} → ${current}`)
@@ -66,6 +74,7 @@ export function differencesOf(before: Outcome, after: Outcome, output: Output = 
   const [oldWarnings, warnings] = [warningsIn(before.stderr), warningsIn(after.stderr)]
   if (warnings.length < oldWarnings.length) compare('warnings', oldWarnings, warnings)
   for (const cost of Object.keys(THRESHOLDS) as Cost[]) {
+    if (cost === ignoredCost) continue
     // How often a refused request is sent again depends on timing. The other conditions compare these bytes.
     if (cost === 'bytes sent' && after.wasLimited) continue
     const { factor, slack } = THRESHOLDS[cost]
@@ -75,10 +84,10 @@ export function differencesOf(before: Outcome, after: Outcome, output: Output = 
   return differences
 }
 
-function linesOf(text: string, output: Output): string[] {
+function linesOf(text: string, output: Tolerance['output']): string[] {
   if (output === 'ignored') return []
   const lines = text.split('\n').flatMap(fieldsOf).map(masked)
-  if (output === 'exact') return lines
+  if (output === undefined) return lines
   return lines.map((line) => line.replaceAll(/\d[\d.,]*(e-\d+| ?([KMG]i)?B\b)?/g, 'N').trim()).sort()
 }
 

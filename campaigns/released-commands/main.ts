@@ -60,6 +60,7 @@ const counts = { passed: 0, failed: 0, notComparable: 0 }
 const problems = coverageProblems(current.commands, SCENARIOS.flatMap(linesOf), Object.keys(EXCLUDED))
 await Promise.all(Array.from({ length: CONCURRENCY }, comparePending))
 if (options.only === undefined) {
+  // A limit that refuses nothing would only repeat the plain condition.
   for (const condition of unreached) problems.push(`no command has reached the ${condition}`)
   if (options.new === undefined)
     for (const { reason } of unusedCorrections) problems.push(`this correction no longer occurs: ${reason}`)
@@ -153,7 +154,7 @@ function compare(step: Step, variant: Variant, before: Outcome | string, after: 
     for (const outcome of [before, after]) printOutcome(`${step.line} ${variant.label}`, outcome)
   const isOverQuota = before.costs['writes over a quota'] > 0
   if (before.wasLimited || isOverQuota) unreached.delete(variant.condition)
-  const differences = differencesOf(before, after, step.output)
+  const differences = differencesOf(before, after, step)
   // Two failures would be equal, and prove nothing. Only a quota is a reason for one.
   if (before.exit !== (step.exit ?? '0') && !isOverQuota)
     differences.push(`the old release exits with ${before.exit}: ${before.stderr.trim()}`)

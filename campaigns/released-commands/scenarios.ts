@@ -1,7 +1,7 @@
 // The command lines that both releases run. Each scenario starts on a new node, with the keys that testbed.ts writes.
 import { generateKeyPairSync, sign } from 'node:crypto'
 import { until } from '../../test/support/until.ts'
-import type { Output } from './differences.ts'
+import type { Tolerance } from './differences.ts'
 import {
   type Condition,
   DOCUMENTS,
@@ -12,13 +12,12 @@ import {
   valueOf,
 } from './testbed.ts'
 
-export interface Step {
+export interface Step extends Tolerance {
   readonly line: string
   /** How it ends with the old release, unless a quota refuses it. Default: `0`. */
   readonly exit?: string
   /** For a command that runs until it is interrupted: the output to wait for. */
   readonly stopAt?: RegExp
-  readonly output?: Output
 }
 
 export interface Scenario {
@@ -116,7 +115,8 @@ export const SCENARIOS: readonly Scenario[] = [
         'some.jsonl',
         records(DOCUMENTS.slice(0, 6), (key) => valueOf(`new ${key}`, testbed.size)),
       )
-      testbed.write('settings.yaml', 'db:\n  hosts: [a, b]\n')
+      // More keys than the quota has room for.
+      testbed.write('settings.yaml', `hosts: [${'db, '.repeat(200)}]\n`)
     },
     'import some.jsonl --dry-run',
     'import some.jsonl',
@@ -134,6 +134,7 @@ export const SCENARIOS: readonly Scenario[] = [
     'move app/docs/16/ app/docs/17/ --overwrite',
     'copy app/docs/ app/all/',
     'move app/many/ app/more/',
+    'copy app/more/ app/many/',
     'copy app/docs/19/ app/copy/ --overwrite --keep-ttl',
     'move app/docs/21/ app/moved/ --overwrite --keep-ttl',
   ]),
@@ -227,9 +228,9 @@ export const SCENARIOS: readonly Scenario[] = [
   scenario('members', ADMINISTRATIVE, [
     'members add n2 --peer-address $PEER2',
     'members update n2 --client-address $CLIENT2',
-    (testbed) => join(testbed, true),
-    (testbed) => join(testbed, false),
-    live('members replace n2 --learner'),
+    joinAndLoseDisk,
+    // Meanwhile, n2 keeps trying to join, and is refused.
+    { line: 'members replace n2 --learner', output: 'live', ignoredCost: 'failed requests' },
     caughtUp,
     'members',
     live('members promote n2'),
@@ -269,11 +270,14 @@ export function linesOf({ steps }: Scenario): string[] {
   return steps.flatMap((step) => (typeof step === 'function' ? [] : step.line))
 }
 
-/** Starts `n2` with an empty disk. The second time, the cluster refuses it until it is replaced. */
-async function join(testbed: Testbed, isAccepted: boolean): Promise<void> {
+async function joinAndLoseDisk(testbed: Testbed): Promise<void> {
   const flags = { '--join': testbed.variables.get('CLIENT1')!, '--join-as': 'learner' }
-  await testbed.startNode(2, flags, { isServing: isAccepted })
-  if (isAccepted) await caughtUp(testbed)
+  await testbed.startNode(2, flags)
+  await caughtUp(testbed)
+  const failures = async () => (await testbed.counters())('balsa_requests_failed_total')
+  const before = await failures()
+  await testbed.startNode(2, flags, { isServing: false })
+  await until('n1 to refuse the empty disk', async () => (await failures()) > before)
 }
 
 function caughtUp({ client }: Testbed): Promise<unknown> {

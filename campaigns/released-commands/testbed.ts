@@ -166,11 +166,11 @@ export class Testbed implements AsyncDisposable {
 
   /** @param stopAt interrupts the command once it has printed this */
   async measure(line: string, stopAt?: RegExp): Promise<Outcome> {
-    const counters = await this.#counters()
+    const counters = await this.counters()
     const { sent, received } = this.#bytes
     const result = await this.#run(line, OPERATOR, stopAt)
     const bytes = { sent: this.#bytes.sent - sent, received: this.#bytes.received - received }
-    const later = await this.#counters()
+    const later = await this.counters()
     const increase = (name: string): number => later(name) - counters(name)
     const requests = increase('balsa_requests_total')
     // The next command must not inherit a debt, because its size depends on timing.
@@ -185,6 +185,16 @@ export class Testbed implements AsyncDisposable {
       'writes over a quota': increase('balsa_quota_exceeded_total'),
     }
     return { ...result, keys, costs, wasLimited: increase('balsa_rate_limit_exceeded_total') > 0 }
+  }
+
+  /** Returns a function that sums a metric of `n1` over its labels. */
+  async counters(): Promise<(name: string) => number> {
+    const text = await (await fetch(`http://${this.variables.get('CLIENT1')!}/metrics`)).text()
+    return (name) => {
+      if (!text.includes(`# TYPE ${name} `)) throw new Error(`the node has no metric ${name}`)
+      const samples = text.matchAll(new RegExp(`^${name}(?:\\{.*\\})? (\\S+)$`, 'gm'))
+      return [...samples].reduce((sum, [, value]) => sum + Number(value), 0)
+    }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -261,15 +271,5 @@ export class Testbed implements AsyncDisposable {
     if (redirection === '>') this.write(file!, output.stdout)
     const stdout = output.stdout.replaceAll(this.directory, '.').replaceAll(this.#release.cli, 'balsa')
     return { exit: `${code ?? signal}`, stdout, stderr: output.stderr }
-  }
-
-  /** Returns a function that sums a metric of `n1` over its labels. */
-  async #counters(): Promise<(name: string) => number> {
-    const text = await (await fetch(`http://${this.variables.get('CLIENT1')!}/metrics`)).text()
-    return (name) => {
-      if (!text.includes(`# TYPE ${name} `)) throw new Error(`the node has no metric ${name}`)
-      const samples = text.matchAll(new RegExp(`^${name}(?:\\{.*\\})? (\\S+)$`, 'gm'))
-      return [...samples].reduce((sum, [, value]) => sum + Number(value), 0)
-    }
   }
 }

@@ -54,7 +54,7 @@ describe("the differences between two releases' commands", () => {
 
   it('include the words of live output, but not its numbers', () => {
     const live = (old: string, current: string) =>
-      differencesOf({ ...before, stdout: old }, { ...before, stdout: current }, 'live')
+      differencesOf({ ...before, stdout: old }, { ...before, stdout: current }, { output: 'live' })
     assert.deepEqual(live('serving  900 KiB', 'serving 1.2 MiB'), [])
     assert.deepEqual(live('serving 1', 'stalled 1'), ['output: serving N → stalled N'])
   })
