@@ -29,6 +29,11 @@ export const CORRECTIONS: Readonly<Record<string, readonly Correction[]>> = {
         /^output: .* done - - - - .* → .*jobs\/running running .*jobs\/failed failed .*jobs\/finished done /,
       reason: 'all jobs are listed with their details above half of a quota',
     },
+    {
+      run: /^job ls .*\[quota,/,
+      difference: /^requests: [34] → 8$/,
+      reason: 'reading those details takes as many requests as it does without a quota',
+    },
   ],
   '0.4.0': [
     {

@@ -46,6 +46,8 @@ const MASKS: readonly (readonly [RegExp, string])[] = [
   [/\bage1\w+/g, 'KEY'],
   [/\b[\da-f]{8}-[\da-f-]{27}\b|\b[\da-f]{16,64}\b/g, 'ID'],
   [/(?<="(pid|lease|token|ageMs|leftMs|durationMs)":"?)\d+/g, 'N'],
+  // A finished job's record is its fencing token.
+  [/(?<=\/done=)\d+/g, 'N'],
   [/\b(\d+(\.\d+)? ?(ms|s|m|h|d) ?)+\b/g, 'DURATION '],
   [/ +/g, ' '],
 ]

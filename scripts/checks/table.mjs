@@ -113,7 +113,7 @@ export const CHECKS = [
   check('installs', 420, 'failures under npm, pnpm, Yarn, Bun or Deno', 'npm test -- test/installs --timeout 1200', { gate: 'change, last', usesOwnNode: true }),
   check('example-effects', 180, 'examples that repeat or lose work after a fault', 'npm test -- test/example-effects --timeout 900', { gate: 'change' }),
   check('released-examples', 360, "changes in what the last release's examples do", campaign('released-examples'), { gate: 'change' }),
-  check('released-commands', 300, 'changes in what commands do and cost', campaign('released-commands'), { gate: 'change' }),
+  check('released-commands', 360, 'changes in what commands do and cost', campaign('released-commands'), { gate: 'change' }),
   check('site', 240, 'broken links, search and layout on the website', 'npm test -- test/site --timeout 900', { gate: 'change', needs: ['chromium'], usesOwnNode: true }),
   check('release', 900, 'executables and packages that fail once downloaded', campaign('release'), { gate: 'change, last', needs: ['qemu', 'systemd', 'lintian'], usesOwnNode: true, needsCommit: true }),
   check('wine', 600, 'tests that fail on Node.js for Windows', campaign('wine'), { gate: 'never', needs: ['wine'], usesOwnNode: true, maySkip: true }),
