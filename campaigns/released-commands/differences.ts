@@ -30,7 +30,7 @@ type Cost = keyof typeof THRESHOLDS
 
 /** What cannot be compared for a particular command. */
 export interface Tolerance {
-  /** In `live` output, which shows measurements, neither numbers nor order count. */
+  /** In `live` output, which shows measurements, numbers, order and repetitions do not count. */
   readonly output?: 'live' | 'ignored'
   readonly ignoredCost?: Cost
 }
@@ -40,7 +40,6 @@ const MASKS: readonly (readonly [RegExp, string])[] = [
   [/\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:[\d.]+)?(Z| ?[+-]\d\d:?\d\d| UTC)?|\b\d{13}\b/g, 'TIME'],
   [/127\.0\.0\.1:\d+/g, 'ADDRESS'],
   [/\b\d+\.\d+\.\d+\+[\da-f]+(-dirty)?/g, 'VERSION'],
-  [/(?<="buildCommit":")[^"]+/g, 'VERSION'],
   [/\b[\w-]+\.\d{10}\.[\w-]{100,}/g, 'TOKEN'],
   [/\bbalsa-[\d-]{10}-[\da-f]{8}\b/g, 'ARCHIVE'],
   [/\bage1\w+/g, 'KEY'],
@@ -88,9 +87,12 @@ export function differencesOf(
 
 function linesOf(text: string, output: Tolerance['output']): string[] {
   if (output === 'ignored') return []
-  const lines = text.split('\n').flatMap(fieldsOf).map(masked)
+  const fields = text.split('\n').flatMap(fieldsOf)
+  // A release that is built from an archive does not know its commit.
+  const lines = fields.filter((field) => !field.includes('"buildCommit":')).map(masked)
   if (output === undefined) return lines
-  return lines.map((line) => line.replaceAll(/\d[\d.,]*(e-\d+| ?([KMG]i)?B\b)?/g, 'N').trim()).sort()
+  const shapes = lines.map((line) => line.replaceAll(/\d[\d.,]*(e-\d+| ?([KMG]i)?B\b)?/g, 'N').trim())
+  return [...new Set(shapes)].sort()
 }
 
 /** Splits a line of JSON into its fields, so that a difference names only those that differ. */

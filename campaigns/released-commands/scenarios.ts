@@ -192,8 +192,8 @@ export const SCENARIOS: readonly Scenario[] = [
     'rate-limit ls',
     'rate-limit rm web',
     'compact 10',
-    ({ variables }) => void variables.set('LINE', 'balsa get app/docs/10/'),
-    'completion bash --line $LINE --timeout 30s',
+    ({ variables }) => void variables.set('LINE', 'balsa get --timeout 30s app/docs/10/'),
+    'completion bash --line $LINE',
   ]),
   scenario('access control', { ...ADMINISTRATIVE, needsLogin: true }, [
     'user add ada first-password',
