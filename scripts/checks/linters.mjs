@@ -26,7 +26,9 @@ const NOT_VETTED = [
 
 const files = filesOf(ROOT).filter((file) => !EXEMPT.includes(file) && existsSync(join(ROOT, file)))
 const matching = (/** @type {RegExp} */ pattern) => files.filter((file) => pattern.test(file))
-const packages = [...new Set(matching(/\.go$/).map(posix.dirname))].filter((dir) => !NOT_VETTED.includes(dir))
+const packages = [...new Set(matching(/\.go$/).map((file) => posix.dirname(file)))].filter(
+  (dir) => !NOT_VETTED.includes(dir),
+)
 
 const results = [
   lint('shellcheck', matching(/\.sh$|^\.ci\//)),
