@@ -45,7 +45,12 @@ import {
 } from '../../src/wire/admin/locks.ts'
 import { NO_USAGE, usageReport, usageRequest } from '../../src/wire/admin/usage.ts'
 import type { Codec } from '../../src/wire/encoding/codec.ts'
-import { emptyMessage, limitsResponse } from '../../src/wire/access/limits.ts'
+import {
+  checkJobsRequest,
+  checkJobsResponse,
+  emptyMessage,
+  limitsResponse,
+} from '../../src/wire/access/limits.ts'
 import { accessControl } from '../recorded/access-control.ts'
 import {
   archiveOrStandbyChange,
@@ -231,6 +236,8 @@ export const DECODERS: readonly Decoder[] = [
   onWire('Rights.decode', (bytes) => AccessControl.decode(bytes), [accessControl.encoded]),
   onWire('accessChange', accessChange.decode, recorded(/^command .*: rights|^limits: set/)),
   onWire('limitsResponse', limitsResponse.decode, recorded(/^limits: the list/)),
+  withExample('checkJobsRequest', checkJobsRequest, { prefix: NAME }),
+  withExample('checkJobsResponse', checkJobsResponse, { incomplete: true }),
   withExample('locksRequest', locksRequest, { prefix: NAME, after: NAME, limit: 5, waiters: 2 }),
   withExample('locksResponse', locksResponse, {
     locks: [
