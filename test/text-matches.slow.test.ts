@@ -16,7 +16,7 @@ const EXCEPTIONS: Readonly<Record<string, readonly [count: number, what: string]
   'backup/archive/stores/s3-credentials.ts': [3, "the AWS SDK's errors"],
   'backup/archive/stores/s3-errors.ts': [3, "S3's errors"],
   'cli/backup/key-files.ts': [1, "age-keygen's output"],
-  'cli/failure.ts': [2, "Node's and Commander's errors"],
+  'cli/failure.ts': [4, "Node's and Commander's errors, and the message in a stack trace"],
   'cli/input/import/nested.ts': [3, "V8's JSON errors"],
   'client/calls/arguments.ts': [1, "JavaScript's text for an object"],
   'console/ui/keys/editor.tsx': [1, "the period after a parser's error"],

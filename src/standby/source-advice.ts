@@ -26,8 +26,6 @@ export function sourceAdvice(
   hasPaddedPassword: () => boolean,
 ): string | undefined {
   if (code !== 'UNAUTHENTICATED') return diagnosis && ADVICE[diagnosis]
-  const advice = (diagnosis && ADVICE[diagnosis]) ?? CREDENTIALS_HINT
-  return advice === CREDENTIALS_HINT && hasPaddedPassword()
-    ? `${advice}. The password in that file begins or ends with whitespace, such as a blank line: remove it unless it is intended`
-    : advice
+  if (!hasPaddedPassword()) return (diagnosis && ADVICE[diagnosis]) ?? CREDENTIALS_HINT
+  return `${CREDENTIALS_HINT}. The password in that file begins or ends with whitespace, such as a blank line: remove it unless it is intended`
 }

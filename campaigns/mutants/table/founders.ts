@@ -58,8 +58,8 @@ export const FOUNDERS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/replica/peers/peers.ts',
-        find: `return configured !== 0 && configured !== incarnation`,
-        replace: `return configured < 0 && configured !== incarnation`,
+        find: `isSuperseded = configured !== 0`,
+        replace: `isSuperseded = configured < 0`,
       },
     ],
     caughtBy: tests('replica/peers/peers'),
