@@ -26,7 +26,8 @@ export function checkUserCommand(args: readonly string[], program: Command): Che
   if (!runsCommand || first!.at > separator) return { args, warnings: [] }
 
   const [subject, word] = [name!.words[0]!, first!.words[0]!]
-  const isList = command.name() === 'lock' && subject === 'ls'
+  const hasPrefix = tokenize(args, options).some(({ flag }) => flag === '--prefix')
+  const isList = command.name() === 'lock' && subject === 'ls' && !hasPrefix
   // No program has such a name.
   if (isList && operands.length === 2 && word.endsWith('/'))
     return { args: args.with(first!.at, `--prefix=${word}`), warnings: [] }

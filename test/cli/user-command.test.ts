@@ -92,6 +92,11 @@ describe("a user's command without --", () => {
     assert.deepEqual([exitCode, locks.map(({ key }) => key)], [0, ['app/a']])
   })
 
+  it('is not dropped in favor of a second prefix', async () => {
+    const { exitCode, text } = await run('lock ls app/ --prefix other')
+    assert.deepEqual([exitCode, text], [2, ''])
+  })
+
   it('still runs under a name that looks like a subcommand', async () => {
     const bare = await run('lock ls COMMAND')
     assert.deepEqual([bare.exitCode, bare.received], [0, []])
