@@ -22,6 +22,8 @@ const OPTION_PATTERN = /^(--?[A-Za-z][A-Za-z0-9-]*)(?:=.*)?$/s
 /** Options that print something instead of running the command. */
 export const HELP_OPTION = /^(?:-[hV].*|--help|--version)$/
 
+const VERSION_OPTION = /^(?:-V.*|--version)$/s
+
 /** An option with its value, or an operand. */
 export interface Token {
   /** The option's name, or undefined for an operand. */
@@ -61,7 +63,7 @@ export function normalizeArgs(given: readonly string[], program: Command): strin
     assertKnownOptions(args.slice(0, place.operands[0]!.at), place)
     return args
   }
-  const words = normalizePrefix(args, place)
+  const words = attachValues(normalizePrefix(args, place), place)
   assertKnownOptions(words, place)
   assertNoEmptyWords(words, program)
   if (!command.registeredArguments.some((argument) => argument instanceof TextArgument)) return words
@@ -210,6 +212,16 @@ function normalizePrefix(args: string[], { command, options, operands }: Place):
   // In `export a --prefix b`, either operand could be the prefix.
   if (isSwitch && (before === 0 || before === operands.length)) return others
   throw new UsageError(`pass the prefix as the first argument, without --prefix`)
+}
+
+/** Commander would print the version for `--value -V1`, because it looks for the program's options first. */
+function attachValues(args: readonly string[], { options }: Place): string[] {
+  const attached = [...args]
+  for (const { flag, words, at } of tokenize(args, options).reverse()) {
+    const name = options.find(({ short }) => short !== undefined && short === flag)?.long ?? flag
+    if (VERSION_OPTION.test(words[1] ?? '')) attached.splice(at, 2, `${name}=${words[1]}`)
+  }
+  return attached
 }
 
 function assertNoEmptyWords(args: readonly string[], program: Command): void {

@@ -5,9 +5,6 @@ import { HELP_OPTION, placeAfter, tokenize } from './command-line.ts'
 import { UsageError } from './failure.ts'
 import { isVerb } from './mistakes.ts'
 
-/** Commander acts on these wherever they are, even as the value of a subcommand's option. */
-const VERSION_OPTION = /^(?:-V.*|--version)$/s
-
 export interface CheckedArgs {
   readonly args: readonly string[]
   readonly warnings: readonly string[]
@@ -35,7 +32,7 @@ export function checkUserCommand(args: readonly string[], program: Command): Che
   const advice = `Put -- before the command: balsa ${command.name()} [options] NAME -- COMMAND …`
   const tail = tokenize(args.slice(first!.at + 1, separator), options)
   for (const { flag, words } of tail) {
-    const isHelp = HELP_OPTION.test(words[0]!) || VERSION_OPTION.test(words[1] ?? '')
+    const isHelp = HELP_OPTION.test(words[0]!)
     const isKnown = options.some(({ long, short }) => [long, short].includes(flag))
     if (isHelp || (flag !== undefined && !isKnown))
       throw new UsageError(

@@ -33,18 +33,17 @@ describe("a user's command without --", () => {
     return { ...result, received }
   }
 
+  it("runs although an option's value looks like a request for the version", async () => {
+    for (const value of ['-V', '-V1', '--version']) {
+      const { exitCode, errors, received } = await run(`elect NAME --value ${value} -- COMMAND a`)
+      assert.deepEqual([exitCode, received], [0, ['a']], errors)
+    }
+  })
+
   for (const wrapper of ['once', 'lock', 'elect']) {
     it(`is refused by ${wrapper} if an option after it would keep it from running`, async () => {
       const helps = ['-h', '-h db1 shop', 'a --help', '-hdb1', '-h127.0.0.1', '-V', '-V1.2', '--version']
-      for (const tail of [
-        ...helps,
-        '--json -h',
-        '-h -- a',
-        '--ttl --version',
-        '-a',
-        '--times',
-        '--key=secret',
-      ]) {
+      for (const tail of [...helps, '--json -h', '-h -- a', '-a', '--times', '--key=secret']) {
         const { exitCode, text, errors, received } = await run(`${wrapper} NAME COMMAND ${tail}`)
         assert.deepEqual([exitCode, text, received], [2, '', undefined], tail)
         assert.match(errors, /nothing was run\. Put -- before the command/)
