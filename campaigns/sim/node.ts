@@ -55,6 +55,7 @@ import { RequestObserver } from '../../src/telemetry/observer.ts'
 import type { ErrorDetail } from '../../src/wire/errors/error-detail.ts'
 import { TIGHT_WATCH_BYTES, TightBudget } from './tight-budget.ts'
 import type { Caller, IncomingStream } from '../../src/rpc/message-stream.ts'
+import type { ClientAccount, ClientAccounts } from '../../src/rpc/client-accounts.ts'
 import type { NodeCondition } from '../../src/replica/health/conditions.ts'
 import { status } from '../../src/rpc/status.ts'
 import type { TimeModel } from './time-model.ts'
@@ -138,6 +139,11 @@ export class SimulatedNode {
   readonly #idRng: Rng
   #process: Process | undefined
   #slowUntil = 0
+  /** The time that each entry takes to apply while another node leads, in milliseconds. */
+  #entryMs = 0
+  #accounts: ClientAccounts | undefined
+  /** By host, the connections that outlast a call. */
+  readonly #connections = new Map<string, ClientAccount>()
   #node: AssembledNode | undefined
   /** The rate of its clock when no fault affects it. */
   readonly #normalClockRate: number
@@ -149,6 +155,8 @@ export class SimulatedNode {
   readonly requests = new Set<Request>()
   /** The response budget of its last process, if the plan has tight limits. */
   budget: TightBudget | undefined
+  /** When it last told its followers, as their leader, that it had been slow. */
+  reportedWaitAt = -Infinity
   /** The number of times it has been started. */
   starts = 0
   /** True while its disk has damage that a fault has caused. */
@@ -208,6 +216,24 @@ export class SimulatedNode {
 
   get replica(): Replica | undefined {
     return this.up ? this.#node!.replica : undefined
+  }
+
+  get isReady(): boolean {
+    return this.up && !this.#process!.paused && this.#node!.health.isReady
+  }
+
+  /** Makes all later calls from a host share a connection. `onDismissed` is called when the node closes that. */
+  accept(host: string, onDismissed: () => void): void {
+    let close = (): void => {}
+    const socket = {
+      ...{ bytesRead: 0, bytesWritten: 0, remoteAddress: host, remotePort: 50_000, destroy() {} },
+      once: (_event: string, listener: () => void) => void (close = listener),
+    }
+    const account = this.#accounts!.open(socket, () => {
+      close()
+      onDismissed()
+    })
+    this.#connections.set(account.address, account)
   }
 
   /** As its status lists them; none while the node is down. */
@@ -381,6 +407,12 @@ export class SimulatedNode {
     this.#slowUntil = this.#world.events.now + milliseconds
   }
 
+  /** From now on, each entry takes this long to apply, unless the node leads. A slow leader would slow all clients. */
+  staySlow(entryMs: number): void {
+    this.#entryMs = entryMs
+    this.#slowUntil = this.#world.events.now + entryMs
+  }
+
   /** Returns false if the node is down or already paused. */
   pause(): boolean {
     const process = this.#process
@@ -483,6 +515,10 @@ export class SimulatedNode {
       }
       exchange(client)
     })
+    for (const [path, handle] of forClients)
+      forClients.set(path, (client) =>
+        handle(Object.assign(client, { account: this.#connections.get(client.address!) })),
+      )
     if (!this.#isHidden) network.listen(clientAddress(this.id), process, forClients)
     network.listen(peerAddress(this.id), process, forPeers)
     this.#node = node
@@ -525,6 +561,7 @@ export class SimulatedNode {
         {
           applied: (entry, result, hash) => {
             if (!process.alive) return
+            if (this.#entryMs > 0) this.staySlow(this.#entryMs)
             invariants?.applied(id, entry, result, hash)
             this.#expectSupported(entry)
             if (machine.revision > revision) times?.applied(entry, machine)
@@ -534,7 +571,8 @@ export class SimulatedNode {
           checkpointWritten: (index) => invariants?.checkpointWritten(id, index),
           unloaded: () => this.#world.countRequest?.('indexes unloaded for a snapshot'),
           isSlow: () => {
-            process.turnMs = this.#world.events.now < this.#slowUntil ? SLOW_TURN_MS : 0
+            const isExempt = this.#entryMs > 0 && this.replica?.status.role === 'leader'
+            process.turnMs = this.#world.events.now < this.#slowUntil && !isExempt ? SLOW_TURN_MS : 0
             return process.turnMs > 0
           },
         },
@@ -546,11 +584,13 @@ export class SimulatedNode {
       if (process.alive) invariants?.installed(id, machine.applied, machine.stateHash())
       return watch(machine)
     }
+    const environment = environmentOf(this.#config, loaded, process, network)
+    this.#accounts = environment.accounts
     const node = assembleNode(
       this.#config,
       { ...loaded, machine: watch(loaded.machine), restore },
       {
-        ...environmentOf(this.#config, loaded, process, network),
+        ...environment,
         ...this.storesOf?.(process),
         issuerIo: this.#issuerIoOf?.(process),
         seed: this.#rng.below(2 ** 32),
@@ -593,6 +633,7 @@ export class SimulatedNode {
           sent: (message) => {
             if (!process.alive) return
             world.trace.sent(message)
+            if ('recentWaitMs' in message) this.reportedWaitAt = world.events.now
             if (!this.onOlderCopy) world.invariants?.sent(message)
           },
           received: ({ type }) => {

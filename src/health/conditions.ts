@@ -73,7 +73,10 @@ const ROWS = {
   behind: {
     shownIn: 'conditions',
     fails: 'replication',
-    text: ({ entries }) => `catching up: ${entries} log entries behind the leader`,
+    text: ({ entries, isRecovering }) =>
+      isRecovering
+        ? 'catching up: it has fallen behind repeatedly, and must keep up for a while'
+        : `catching up: ${entries} log entries behind the leader`,
     effect: 'The node is not ready, and is not chosen as the leader.',
   },
   stalled: {

@@ -27,7 +27,7 @@ interface Facts {
     node: string
     cause: 'noData' | 'notMember' | 'statusRefused' | 'statusPending' | 'notRelayed'
   }
-  behind: { entries: number }
+  behind: { entries: number; isRecovering?: true }
   stalled: { store: 'log' | 'state'; entries: number; isRead?: true }
   'disk low': { freeBytes: number }
   'no writes': NoFacts

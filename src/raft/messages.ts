@@ -70,6 +70,8 @@ export interface Heartbeat extends Envelope {
   readonly isOutOfSpace?: true
   /** Not part of Raft: the leader's own state lags behind its log. */
   readonly isBehind?: true
+  /** Not part of Raft: the leader's longest recent wait for its disk or for an entry to be applied, if it was long. */
+  readonly recentWaitMs?: number
 }
 
 export interface HeartbeatReply extends Envelope {

@@ -4,6 +4,7 @@ import type { StopError } from '../common/errors.ts'
 import type { ApplyResult } from '../kv/types.ts'
 import type { Holding } from '../wire/exchange/fast-writes.ts'
 import { type ErrorHandler, guarded, rethrow } from '../common/error-handler.ts'
+import type { StalenessState } from './lifecycle/staleness.ts'
 
 /**
  * An event that optional features subscribe to while they are enabled. Publishers iterate over `listeners` directly.
@@ -72,8 +73,8 @@ export class ReplicaEvents {
   readonly readiness = new Topic<() => void>(this)
   /** A joining node has caught up, and lacks only its vote. */
   readonly promotable = new Topic<() => void>(this)
-  /** The node has begun or ceased to send its clients elsewhere. See `Staleness`. */
-  readonly stale = new Topic<(isStale: boolean) => void>(this)
+  /** The node has begun or ceased to send its clients elsewhere, or does so for another reason. */
+  readonly stale = new Topic<(state: StalenessState, previous: StalenessState) => void>(this)
   /** A synced log write finished, with its duration. */
   readonly synced = new Topic<(milliseconds: number) => void>(this)
   /** This node has taken the copy of a fast write or, as the leader, has its entry on disk. */

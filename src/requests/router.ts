@@ -182,8 +182,9 @@ export class Router implements Completion {
     if (leaderChanged && request.attempts === 1) return this.#attempt(request)
     if (method.kind === 'read' && this.#hasUserChanged(request)) return this.#attempt(request)
     if (error === INTERNAL_ERROR) return this.#finish(request, error)
-    if (isNoLeaderError(error, method.kind === 'read')) this.#resender.add(request, error)
-    else this.#finish(request, error)
+    if (!isNoLeaderError(error, method.kind === 'read')) return this.#finish(request, error)
+    request.caller.account?.markUnserved()
+    this.#resender.add(request, error)
   }
 
   aborted(request: Request, error: unknown): void {

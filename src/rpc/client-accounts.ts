@@ -22,6 +22,13 @@ export type AccountSocket = Pick<Socket, 'bytesRead' | 'bytesWritten' | 'remoteA
   once(event: 'close', listener: () => void): void
 }
 
+/** What an account needs from the port that has it. */
+interface AccountHost {
+  readonly clock: Pick<Clock, 'now'>
+  /** Schedules calls of `mark`. */
+  activate(account: ClientAccount): void
+}
+
 export interface Usage {
   readonly requests: number
   readonly refused: number
@@ -55,29 +62,54 @@ export class ClientAccount {
   group: ClientAccount | undefined
   /** Undefined for a group. */
   readonly socket: AccountSocket | undefined
-  readonly #activate: (account: ClientAccount) => number
+  /** When a call was last held, refused or ended for a reason that another node may not have. */
+  unservedAt = -Infinity
+  readonly #host: AccountHost
+  /** Undefined once it has been called, and for a group. */
+  #dismiss: (() => void) | undefined
   /** Oldest first. Empty while the account is idle. */
   #marks: { readonly at: number; readonly totals: Usage }[] = []
   #idleTotals = NO_USAGE
   #groupBytesIn = 0
   #groupBytesOut = 0
 
-  /** @param activate schedules calls of `mark`, and returns the current time */
   constructor(
     address: string,
     socket: AccountSocket | undefined,
     openedAt: number,
-    activate: (account: ClientAccount) => number,
+    host: AccountHost,
+    dismiss?: () => void,
   ) {
     this.address = address
     this.socket = socket
     this.openedAt = openedAt
-    this.#activate = activate
+    this.#host = host
+    this.#dismiss = dismiss
+  }
+
+  get isDismissed(): boolean {
+    return this.#dismiss === undefined
+  }
+
+  /** See `AcceptedConnection.dismiss`. */
+  dismiss(): void {
+    const dismiss = this.#dismiss
+    this.#dismiss = undefined
+    dismiss?.()
+  }
+
+  markUnserved(): void {
+    this.unservedAt = this.#host.clock.now()
   }
 
   /** Call when the connection does anything. */
   touch(): void {
-    if (this.#marks.length === 0) this.#marks.push({ at: this.#activate(this), totals: this.#idleTotals })
+    if (this.#marks.length === 0) this.#activate(this.#host.clock.now())
+  }
+
+  #activate(at: number): void {
+    this.#host.activate(this)
+    this.#marks.push({ at, totals: this.#idleTotals })
   }
 
   /** Takes the name and the API from the first request for one of the APIs. */
@@ -120,10 +152,7 @@ export class ClientAccount {
   absorb(closed: ClientAccount): void {
     const { requests, refused, bytesIn, bytesOut, costMs } = closed.#recent()
     // Starting when the connection's window did keeps the first one's rates unchanged.
-    if (this.#marks.length === 0) {
-      const now = this.#activate(this)
-      this.#marks.push({ at: closed.#marks[0]?.at ?? now, totals: this.#idleTotals })
-    }
+    if (this.#marks.length === 0) this.#activate(closed.#marks[0]?.at ?? this.#host.clock.now())
     this.api = closed.api
     this.requests += requests
     this.refused += refused
@@ -160,6 +189,7 @@ export class ClientAccount {
  */
 export class ClientAccounts {
   readonly #clock: Clock
+  readonly #host: AccountHost
   readonly #open = new Map<number, ClientAccount>()
   readonly #groups = new Map<string, ClientAccount>()
   readonly #active = new Set<ClientAccount>()
@@ -167,6 +197,7 @@ export class ClientAccounts {
 
   constructor(clock: Clock) {
     this.#clock = clock
+    this.#host = { clock, activate: (account) => this.#activate(account) }
   }
 
   /** The open connections, and the groups of closed ones. */
@@ -174,9 +205,15 @@ export class ClientAccounts {
     return [...this.#open.values(), ...this.#groups.values()]
   }
 
-  open(socket: AccountSocket): ClientAccount {
+  open(socket: AccountSocket, dismiss?: () => void): ClientAccount {
     const ip = ipOf(socket)
-    const account = new ClientAccount(`${ip}:${socket.remotePort}`, socket, this.#clock.now(), this.#activate)
+    const account = new ClientAccount(
+      `${ip}:${socket.remotePort}`,
+      socket,
+      this.#clock.now(),
+      this.#host,
+      dismiss,
+    )
     this.#open.set(account.number, account)
     socket.once('close', () => this.#closed(account, ip))
     return account
@@ -195,16 +232,15 @@ export class ClientAccounts {
     let group = this.#groups.get(key)
     if (group === undefined) {
       if (this.#groups.size >= MAX_CLOSED_GROUPS) return
-      group = new ClientAccount(ip, undefined, account.openedAt, this.#activate)
+      group = new ClientAccount(ip, undefined, account.openedAt, this.#host)
       this.#groups.set(key, Object.assign(group, { user, name }))
     }
     group.absorb(account)
   }
 
-  readonly #activate = (account: ClientAccount): number => {
+  #activate(account: ClientAccount): void {
     this.#active.add(account)
     this.#timer ??= this.#clock.after(MARK_INTERVAL_MS, this.#mark)
-    return this.#clock.now()
   }
 
   readonly #mark = (): void => {

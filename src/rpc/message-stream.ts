@@ -107,6 +107,10 @@ export interface Caller extends TracedCaller {
   readonly needsLeader?: boolean
   /** True if the client repeats a refused request at another node by itself. */
   readonly triesOtherNodes?: boolean
+  /** True if a node that is behind its leader must forward even the client's serializable reads. */
+  readonly needsCurrentReads?: boolean
+  /** True if the client does not repeat a waiting call, which a node without a leader should therefore keep for long. */
+  readonly outlastsOutage?: boolean
   /** True if the client is no longer waiting for the response, so a read can stop. Default: unknown. */
   readonly cancelled?: boolean
   /** True if the call was canceled only because its connection ended, so the client may repeat it. */

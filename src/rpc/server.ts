@@ -237,7 +237,11 @@ export class Server {
         this.#http1.set(socket, undetected)
         socket.pause()
         socket.unshift(first)
-        if (accounts !== undefined) socketAccounts.set(socket, accounts.open(socket))
+        if (accounts !== undefined)
+          socketAccounts.set(
+            socket,
+            accounts.open(socket, () => undetected.dismiss()),
+          )
         pages.emit('connection', socket)
         socket.resume()
       }
@@ -297,7 +301,7 @@ class ClientConnection implements AcceptedConnection {
   ) {
     const { connections, forwarded = false, maxMessageBytes, scheduler, stack, windowBytes } = options
     this.#limits = options.limits ?? (forwarded ? PEER_LIMITS : CONNECTION_LIMITS)
-    this.#account = options.accounts?.open(incoming.socket)
+    this.#account = options.accounts?.open(incoming.socket, () => this.#connection.dismiss())
     this.#number = this.#account?.number ?? nextConnectionNumber()
     this.#incoming = incoming
     this.#options = options

@@ -6,6 +6,7 @@ import type { ReplicaDeps } from '../replica/wiring/parts.ts'
 import { Admission } from '../requests/admission.ts'
 import { CallGuards } from '../requests/call-guard.ts'
 import { Callers } from '../requests/callers.ts'
+import { dismissClientsWhileStale } from '../requests/dismissals.ts'
 import { type PeerChannel, PeerChannels } from '../requests/peer-channels.ts'
 import { RateLimiter } from '../requests/rate-limits/limiter.ts'
 import { Router } from '../requests/router.ts'
@@ -308,5 +309,6 @@ function wireRequests(
     electionMs,
     onError,
   })
+  dismissClientsWhileStale({ accounts: env.accounts, clock, replica })
   return { admission, budget, callers, externalTokens, guards, observer, router }
 }

@@ -33,6 +33,12 @@ export const PROGRESS_MS = 2000
 /** Multiples of this number (the golden ratio) have evenly spread fractional parts, however many there are. */
 const PHASE_STEP = 0.618034
 
+/**
+ * The watches that a stale node ends, because it may be missing changes. A watch is `complete` once it has all that the
+ * node has. `impatient` means those of the complete ones that need not outlast an outage.
+ */
+export type WatchesToEnd = 'none' | 'impatient' | 'complete' | 'all'
+
 export interface WatchesDeps {
   /** The current state machine. Installing a snapshot replaces it. */
   readonly state: { readonly machine: StateMachine }
@@ -42,8 +48,7 @@ export interface WatchesDeps {
   readonly maxWatches?: number | undefined
   /** The memory for events that clients have not read yet, in bytes. Default: unlimited. */
   readonly maxBytes?: number | undefined
-  /** True if this node may be missing changes. A watch then ends once it has all that this node has. */
-  isStale(): boolean
+  watchesToEnd(): WatchesToEnd
   /**
    * False if this node lacks the cluster's data or was removed. Watches then end, and their clients move to another
    * node.
@@ -78,6 +83,8 @@ export interface WatchSink<Message = readonly Uint8Array[]> {
   readonly output?: WatchOutput
   /** True if the client pauses before it reconnects, so that a stale node may end a new watch immediately. */
   readonly backsOff?: boolean
+  /** See `Caller.outlastsOutage`. */
+  readonly outlastsOutage?: boolean
   send(message: Message): void
   /** Ends the watch, after all messages sent so far. */
   end(): void
@@ -396,7 +403,7 @@ export class Watches {
 
   #assignPass(watcher: Watcher): void {
     const { from } = watcher
-    if (watcher.sink.backsOff === true && this.#mustMove(from)) return this.#end(watcher)
+    if (watcher.sink.backsOff === true && this.#hasAllOfStaleNode(watcher, from)) return this.#end(watcher)
     if (
       comparePositions(from, this.#head) === 0 &&
       lostChanges(from.next, this.#deps.state.machine) === undefined
@@ -407,8 +414,14 @@ export class Watches {
   }
 
   /** A stale node still serves its history, like a stale read. */
-  #mustMove(position: WatchPosition): boolean {
-    return this.#deps.isStale() && comparePositions(position, this.#head) >= 0
+  #hasAllOfStaleNode({ sink }: Watcher, position: WatchPosition): boolean {
+    const toEnd = this.#deps.watchesToEnd()
+    if (toEnd === 'none' || (toEnd === 'impatient' && sink.outlastsOutage === true)) return false
+    return comparePositions(position, this.#head) >= 0
+  }
+
+  #mustMove(watcher: Watcher, { position }: Pass<Watcher>): boolean {
+    return this.#deps.watchesToEnd() === 'all' || this.#hasAllOfStaleNode(watcher, position)
   }
 
   // ---- the live pass ----
@@ -595,7 +608,7 @@ export class Watches {
         const { pass, sink, isIdle } = watcher
         // The client may always have other responses queued. That must not stall a watch forever.
         if (pass === undefined && !this.#budget.isWaiting(watcher)) this.#drained(watcher)
-        else if (pass !== undefined && this.#mustMove(pass.position)) this.#end(watcher)
+        else if (pass !== undefined && this.#mustMove(watcher, pass)) this.#end(watcher)
         else if (this.#checkAccess(watcher)) {
           watcher.isIdle = true
           const sentUpTo = pass?.sentUpTo ?? watcher.from.next - 1

@@ -9,6 +9,7 @@ import {
   TRANSFER_FEATURE,
   WRITE_TAG_FEATURE,
   READ_PIPELINE_FEATURE,
+  RECENT_WAIT_FEATURE,
 } from '../../src/transport/hello.ts'
 import type { Greeting, Refusal } from '../../src/transport/transport.ts'
 import {
@@ -90,6 +91,7 @@ export function transportConformance(
         LIFECYCLE_FEATURE,
         WRITE_TAG_FEATURE,
         READ_PIPELINE_FEATURE,
+        RECENT_WAIT_FEATURE,
       ]
       assert.deepEqual(atN1, [
         { id: 'n2', incarnation: 22, clientAddress: 'client of n2', ...SILENT_GREETING, features },

@@ -72,7 +72,7 @@ async function setUp(maxResponseBytes = Infinity) {
     scheduler: new Scheduler(clock),
     maxBytes: 3 * MIB,
     mayServe: () => true,
-    isStale: () => false,
+    watchesToEnd: () => 'none',
     failed: (error) => assert.fail(String(error)),
   })
   const node = { replica: { watches }, budget: { maxResponseBytes }, writeHeader() {} } as unknown as EtcdNode

@@ -3,11 +3,17 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import type { StateMachine } from '../../src/kv/types.ts'
 import type { EventFormat } from '../../src/watch/events.ts'
-import { type OpenWatch, PROGRESS_MS, Watches, type WatchGuard } from '../../src/watch/watches.ts'
+import {
+  type OpenWatch,
+  PROGRESS_MS,
+  Watches,
+  type WatchGuard,
+  type WatchesToEnd,
+} from '../../src/watch/watches.ts'
 import { type WatchRequest, watchResponse } from '../../src/wire/keys/watch.ts'
 import { bytes, inherit, Replica } from '../kv/support.ts'
 import { ManualClock } from '../support/manual-clock.ts'
-import { Scheduler } from '../../src/common/scheduler.ts'
+import { Priority, Scheduler } from '../../src/common/scheduler.ts'
 
 /** A watch client that records what it was sent, such as `2 a=1`, or `@3` for progress up to revision 3. */
 class Client {
@@ -49,19 +55,20 @@ const TUNING = { rowChanges: 3, cacheBytes: 0 }
 /** A node with its watches. */
 class Fixture {
   readonly clock = new ManualClock()
+  readonly scheduler = new Scheduler(this.clock)
   replica: Replica
   readonly watches: Watches
-  isStale = false
+  toEnd: WatchesToEnd = 'none'
 
   private constructor(replica: Replica) {
     this.replica = replica
     this.watches = new Watches({
-      scheduler: new Scheduler(this.clock),
+      scheduler: this.scheduler,
       mayServe: () => true,
       maxWatches: 1000,
       state: this,
       clock: this.clock,
-      isStale: () => this.isStale,
+      watchesToEnd: () => this.toEnd,
       failed: (error) => assert.fail(String(error)),
     })
   }
@@ -417,7 +424,7 @@ describe('watches', () => {
     setting.put('a', '1')
     await setting.clock.advance(PROGRESS_MS)
     assert.deepEqual(client.take(), ['@2'])
-    setting.isStale = true
+    setting.toEnd = 'complete'
     setting.watches.becameStale()
     await setting.clock.advance(1)
     assert.deepEqual(client.take(), [])
@@ -428,6 +435,43 @@ describe('watches', () => {
     assert.match(history.client.take().join(), /a/)
     assert.equal(setting.watches.size, 0)
   })
+
+  for (const [toEnd, remaining] of [
+    ['none', ['plain', 'patient']],
+    ['impatient', ['patient']],
+    ['complete', []],
+    ['all', []],
+  ] as const)
+    it(`leave ${remaining.join(' and ') || 'no'} watches open if ${toEnd} must end`, async () => {
+      const setting = await Fixture.create()
+      const request = { from: bytes('a'), to: undefined, revision: 0, previous: false }
+      const open = new Set(['plain', 'patient'])
+      for (const name of open) {
+        const sink = { outlastsOutage: name === 'patient', end: () => void open.delete(name) }
+        setting.watches.open(request, Object.assign(new Client(), sink))
+      }
+      setting.toEnd = toEnd
+      await setting.clock.advance(2 * PROGRESS_MS)
+      assert.deepEqual([...open], remaining)
+    })
+
+  for (const toEnd of ['complete', 'all'] as const)
+    it(`${toEnd === 'all' ? 'end' : 'keep'} a watch that trails if ${toEnd} must end`, async (t) => {
+      const setting = await Fixture.create()
+      setting.put('a', '1')
+      // Applying leaves no time for reading the history.
+      const later = setting.scheduler.later.bind(setting.scheduler)
+      t.mock.method(setting.scheduler, 'later', (...args: Parameters<typeof later>) => {
+        if (args[0] !== Priority.Background) later(...args)
+      })
+      setting.toEnd = toEnd
+      setting.watch({ from: 'a', to: 'b', revision: 2 })
+      await setting.clock.advance(0)
+      assert.equal(setting.watches.size, 1)
+      setting.watches.becameStale()
+      await setting.clock.advance(0)
+      assert.equal(setting.watches.size, toEnd === 'all' ? 0 : 1)
+    })
 
   it('send progress to one connection at a time, spread over the interval', async () => {
     const { watches, clock } = await Fixture.create()

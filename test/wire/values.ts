@@ -356,6 +356,7 @@ export const message: fc.Arbitrary<Message> = fc.oneof(
       stopVerdict: text,
       isOutOfSpace: fc.constant(true as const),
       isBehind: fc.constant(true as const),
+      recentWaitMs: fc.integer({ min: 1, max: 2 ** 31 - 1 }),
     },
     { requiredKeys: ['type', 'from', 'to', 'term', 'leaderCommit', 'readContext'] },
   ),

@@ -20,8 +20,8 @@ export const IMPAIRMENTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/replica/wiring/driver.ts',
-        find: 'isStale: () => lifecycle.isStale',
-        replace: 'isStale: () => lifecycle.isStale && driver.status.leader === undefined',
+        find: "stalled: 'complete'",
+        replace: "stalled: 'none'",
       },
     ],
     caughtBy: swarm('impaired-minority'),

@@ -70,6 +70,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
   readonly needsLeader: boolean
   readonly triesOtherNodes: boolean
   readonly address: string | undefined
+  readonly account: UnaryCall['account']
   readonly authorization: string | undefined
   request: Uint8Array
   /** True once the call has ended. */
@@ -89,6 +90,7 @@ class SimulatedCall extends CountedCall implements UnaryCall {
     this.isNode = forwarded && isFromNode(headers)
     this.tag = forwarded ? tagIn(headers) : undefined
     this.address = forwarded ? undefined : stream.address
+    this.account = stream.account
     this.authorization = headers.get('authorization')
     this.needsLeader = needsLeader(headers)
     this.triesOtherNodes = triesOtherNodes(headers)

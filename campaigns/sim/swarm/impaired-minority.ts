@@ -1,5 +1,6 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import { callCluster } from '../../../src/client/network/cluster-call.ts'
+import { MAX_CLOCK_DRIFT } from '../../../src/common/clock.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { clientAddress } from '../engine/addresses.ts'
 import { CLIENT_STALL_TIMEOUT_MS, type Network } from '../engine/network.ts'
@@ -12,7 +13,8 @@ import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import { forEtcd } from '../workload/unary-apis.ts'
 import type { World } from '../world.ts'
 import { BALANCER, Balancer } from './balancer.ts'
-import { LatePhase } from './late-phase.ts'
+import { LatePhase, STEP_MS } from './late-phase.ts'
+import { STICKY_TIMEOUT_MS, StickyClient } from './sticky-client.ts'
 
 const HOST = 'service'
 const KEY = `${UNTRACKED_PREFIX}setting`
@@ -27,6 +29,12 @@ const RESUME_MS = 3000
 
 /** The deadline of a call by etcd's client, in milliseconds. */
 const ETCD_TIMEOUT_MS = 3000
+
+/** The manual's bounds assume that the leader has not been slow for this long, in milliseconds. */
+const CALM_MS = 120_000
+
+/** The manual's limit on how often a client is made to reconnect, in milliseconds. Clocks may run fast. */
+const RECONNECT_MS = 3000 * (1 - MAX_CLOCK_DRIFT)
 
 type Impair = (world: World, node: SimulatedNode) => unknown
 
@@ -44,6 +52,7 @@ const IMPAIRMENTS = Object.freeze({
   'has a hung disk': (_world, { disk }) => (disk.behavior.hangs = true),
   'has a hung log': (_world, { disk }) => (disk.behavior.hangs = 'log'),
   'has a hung state store': (_world, { disk }) => (disk.behavior.hangs = 'state'),
+  'applies slowly': (_world, node) => node.staySlow(20_000),
   'is cut off from its peers': (world, { id }) => separate(world, id, world.ids),
   'is cut off from its clients': (world, { id }) => separate(world, id, [HOST]),
   'cannot send to its peers': (world, { id }) => block(world, [id], world.ids),
@@ -51,6 +60,9 @@ const IMPAIRMENTS = Object.freeze({
 } satisfies Record<string, Impair>)
 
 type Impairment = keyof typeof IMPAIRMENTS
+
+/** Only its own keepalive protects a stock client from these. */
+const SILENT: readonly Impairment[] = ['is paused', 'is cut off from its clients']
 
 /** A minority stays impaired for good, and every client that can reach the others makes progress. It ends a run. */
 export class ImpairedMinority {
@@ -79,6 +91,7 @@ export class ImpairedMinority {
 
   async #run(): Promise<void> {
     const world = this.#world
+    await this.#awaitCalm()
     const owner = this.#connect()
     await this.#write(owner)
     const held = await this.#phase.retry(() => owner.lock(LOCK))
@@ -95,6 +108,7 @@ export class ImpairedMinority {
 
     const boundMs = this.#balancer === undefined ? PROGRESS_MS : BALANCED_PROGRESS_MS
     this.#impair()
+    const stickyWrites = this.#writeAsStickyClients()
     this.#phase.begin('a write', boundMs)
     const value = await this.#write(owner)
     this.#phase.begin('updating the mirrors', boundMs)
@@ -111,11 +125,40 @@ export class ImpairedMinority {
     if (this.#balancer === undefined) await this.#callAsOperator(true)
 
     for (const [id, impairment] of this.#victims) {
-      // Only its own keepalive protects etcd's client from these.
-      if (impairment === 'is paused' || impairment === 'is cut off from its clients') continue
+      if (SILENT.includes(impairment)) continue
       this.#phase.begin(`a write by etcd's client, or its refusal, at ${id}`, PROGRESS_MS)
       while (!(await this.#servesOrMovesEtcdClient(id))) await this.#phase.process.sleep(100)
     }
+    this.#phase.begin('the writes of clients that leave only a closed connection', STEP_MS)
+    await stickyWrites
+  }
+
+  async #awaitCalm(): Promise<void> {
+    const { events, nodes } = this.#world
+    this.#phase.begin("forgetting the leader's waits", CALM_MS)
+    await this.#phase.until(() => nodes.every(({ reportedWaitAt }) => events.now - reportedWaitAt > 1000))
+    this.#phase.begin('the preparation', STEP_MS)
+  }
+
+  /** Each starts at an impaired node, and must keep making progress, without a storm of reconnections. */
+  async #writeAsStickyClients(): Promise<void> {
+    const world = this.#world
+    const healthy = world.ids.filter((id) => !this.#victims.has(id) && world.node(id).isReady)
+    const write = async (id: NodeId): Promise<void> => {
+      const client = new StickyClient(world, id, healthy)
+      for (const endAt = world.events.now + PROGRESS_MS; world.events.now < endAt;) {
+        const overdue = this.#phase.process.clock.after(BALANCED_PROGRESS_MS + STICKY_TIMEOUT_MS, () =>
+          this.#fail(`a client that leaves only a closed connection is stuck at ${id}`),
+        )
+        await client.write()
+        overdue.cancel()
+        await this.#phase.process.sleep(1000)
+      }
+      if (client.closedAt.some((at, i) => at - (client.closedAt[i - 1] ?? -Infinity) < RECONNECT_MS))
+        this.#fail(`a client had to reconnect at ${client.closedAt.join(', ')} ms`)
+    }
+    const reachable = [...this.#victims].filter(([id, what]) => !SILENT.includes(what) && world.node(id).up)
+    await Promise.all(reachable.map(([id]) => write(id)))
   }
 
   async #restart(balancer: Balancer): Promise<void> {

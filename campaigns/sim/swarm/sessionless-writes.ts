@@ -138,7 +138,7 @@ export class SessionlessWrites {
     const { events, servingGuard } = node.replica ?? {}
     const subscriptions = [
       events?.applied.observe(() => void (mayRefuse ||= servingGuard?.refusal !== undefined)),
-      events?.stale.observe((isStale) => void (mayRefuse ||= isStale && !isSurvivor)),
+      events?.stale.observe((state) => void (mayRefuse ||= state !== 'current' && !isSurvivor)),
     ]
     let isOver = false
     const end = (): void => {

@@ -145,6 +145,7 @@ class WatchStream implements IncomingListener, WatchSink, WatchOutput {
 
   end(): void {
     this.guard.close()
+    this.#client.account?.markUnserved()
     this.#client.end()
   }
 

@@ -102,6 +102,7 @@ export function serverStreamHandler<Request>(
       peerName: stream.peerName,
       authorization: stream.authorization,
       span: stream.span,
+      outlastsOutage: stream.outlastsOutage === true,
       onCancel: (listener) => void (cancelListener = listener),
     }
     const send: Send = async (response) => {

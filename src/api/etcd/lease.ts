@@ -66,6 +66,7 @@ export function leaseMethods(node: EtcdNode): Readonly<Record<string, MethodHand
       return { header: node.header(revision) }
     },
     async LeaseTimeToLive(request: LeaseRequest & { readonly keys: boolean }, caller) {
+      await node.whenReplayed()
       const query = { leases: [idOf(request)], keys: request.keys, renew: false }
       const [status] = query.leases[0] === 0n ? [] : await leaseStatuses(node, query, caller)
       const { ttlMs = 0, leftMs = 0, keys = [] } = status ?? {}
@@ -76,6 +77,7 @@ export function leaseMethods(node: EtcdNode): Readonly<Record<string, MethodHand
       return { ...response, TTL: String(remaining), grantedTTL: secondsOf(ttlMs), keys }
     },
     async LeaseLeases(_request: object, caller) {
+      await node.whenReplayed()
       const header = new Writer(64)
       node.writeHeader(header, node.revision)
       const parts = [header.finish()]

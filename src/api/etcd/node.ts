@@ -11,6 +11,7 @@ import type { Method } from '../../requests/request.ts'
 import type { TransferLeadershipRequest, TransferLeadershipResponse } from '../../wire/admin/cluster.ts'
 import { writeLease } from '../../wire/keys/leases.ts'
 import type { MembersRequest, MembersResponse } from '../../wire/admin/members.ts'
+import { keyAfter, WHOLE_RANGE } from '../../wire/keys/range.ts'
 import { Writer } from '../../wire/encoding/protobuf.ts'
 import { GracePeriods } from '../queue/grace-periods.ts'
 import { errorOf, errors } from './errors.ts'
@@ -21,6 +22,9 @@ import type { NodeCondition } from '../../replica/health/conditions.ts'
 
 /** The timeout for this node to receive the cluster's data, in milliseconds. */
 const SERVING_WAIT_MS = 3000
+
+/** How long after its start a node with a leader may hold calls until it has replayed its log, in milliseconds. */
+const REPLAY_WAIT_MS = 10_000
 
 export interface EtcdNodeDeps {
   readonly id: NodeId
@@ -63,6 +67,7 @@ export class EtcdNode {
   #requestedCompaction = 0
   /** Until this time, calls that use the local state wait for the node to catch up. */
   #startingUntil: number
+  readonly #startedAt: number
 
   constructor(deps: EtcdNodeDeps) {
     this.deps = deps
@@ -71,7 +76,8 @@ export class EtcdNode {
     this.clock = deps.clock
     this.budget = deps.budget
     this.gracePeriods = new GracePeriods(deps.clock)
-    this.#startingUntil = deps.clock.now() + SERVING_WAIT_MS
+    this.#startedAt = deps.clock.now()
+    this.#startingUntil = this.#startedAt + SERVING_WAIT_MS
     this.#clusterId = int63Of(deps.clusterId)
     this.#memberId = BigInt(memberIdOf(deps.id))
     const writer = new Writer(32)
@@ -85,9 +91,11 @@ export class EtcdNode {
     return Math.max(this.#reportedRevision, this.replica.machine.revision)
   }
 
-  /** True if this node has applied every revision it has reported, so that its clients may read its local state. */
-  get isCurrent(): boolean {
-    return this.replica.machine.revision >= this.#reportedRevision
+  /** True if a serializable read may use the local state, which must have every revision that this node has reported. */
+  mayReadLocally({ needsCurrentReads }: Caller): boolean {
+    const { isStale, machine, status } = this.replica
+    if (needsCurrentReads === true && isStale && status.leader !== undefined) return false
+    return machine.revision >= this.#reportedRevision
   }
 
   /**
@@ -148,6 +156,32 @@ export class EtcdNode {
     const startingMs = this.#startingUntil - this.clock.now()
     if (startingMs > 0 && !replica.isReady) await replica.waits.until(() => replica.isReady, startingMs)
     this.#startingUntil = -Infinity
+    await this.whenReplayed()
+  }
+
+  /**
+   * A node restarts from its last checkpoint, and etcd's clients rely on a node never going back in time. Only a leader
+   * can tell it which entries of its log to apply, so without one it waits no longer than for an election.
+   */
+  async whenReplayed(): Promise<void> {
+    const { clock, replica } = this
+    const isOver = (): boolean => {
+      const limitMs = replica.status.leader === undefined ? SERVING_WAIT_MS : REPLAY_WAIT_MS
+      return replica.toReplay === 0 || replica.isStopping || clock.now() - this.#startedAt >= limitMs
+    }
+    if (!isOver()) await replica.waits.until(isOver, REPLAY_WAIT_MS)
+  }
+
+  /** Reads the cluster's revision from the leader. It needs permission to read `key`. Rejects with EtcdError. */
+  async clusterRevision(key: Uint8Array, caller: Caller): Promise<number> {
+    const range = { ...WHOLE_RANGE, from: key, to: keyAfter(key), countOnly: true }
+    return (await this.store.read({ keys: [], range, consistency: 'linearizable', revision: 0 }, caller))
+      .revision
+  }
+
+  /** From now on, no response has an older revision. Serializable reads go to the leader until this node has it. */
+  report(revision: number): void {
+    if (revision > this.#reportedRevision) this.#reportedRevision = revision
   }
 
   /**
@@ -156,7 +190,7 @@ export class EtcdNode {
    * @param revision defaults to the latest revision
    */
   header(revision = this.revision): Header {
-    if (revision > this.#reportedRevision) this.#reportedRevision = revision
+    this.report(revision)
     return {
       cluster_id: String(this.#clusterId),
       member_id: String(this.#memberId),

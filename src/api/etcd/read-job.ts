@@ -139,6 +139,7 @@ export class ReadJob implements BudgetUser {
       deadline: caller.deadline ?? Infinity,
       needsLeader: caller.needsLeader ?? false,
       triesOtherNodes: caller.triesOtherNodes ?? false,
+      needsCurrentReads: caller.needsCurrentReads ?? false,
       cancelled: false,
       onCancel: (listener) => void (this.#cancelRead = listener),
     }

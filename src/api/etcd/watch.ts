@@ -4,11 +4,11 @@ import { needsLeader } from '../../rpc/caller-headers.ts'
 import { ErrorCode } from '../../rpc/http2/frames.ts'
 import { sizeOf } from '../../rpc/message-framing.ts'
 import type { WatchOutput } from '../../watch/budget.ts'
-import { statusName } from '../../rpc/status.ts'
+import { status, statusName } from '../../rpc/status.ts'
 import { Priority, type Scheduler } from '../../common/scheduler.ts'
 import type { CallGuard, CallGuards } from '../../requests/call-guard.ts'
 import { NO_LEADER_TIMEOUTS } from '../../requests/resender.ts'
-import { errorOf, errors, type EtcdError } from './errors.ts'
+import { errorOf, errors, EtcdError } from './errors.ts'
 import type { WatchCreateRequest, WatchRequest, Method } from './messages.ts'
 import type { EtcdNode } from './node.ts'
 import { keyRangeOf, uint } from './kv/ranges.ts'
@@ -33,6 +33,9 @@ const PROGRESS_INTERVAL_MS = 5000
  */
 const CATCH_UP_POLL_MS = 20
 const LEADER_CHECK_MS = 500
+
+/** A stale node refuses a watch only after this many milliseconds, because most clients try again immediately. */
+const REFUSAL_DELAY_MS = 1000
 
 /** Delivery to a stream's watches pauses while more than this many bytes are unsent. */
 const MAX_UNSENT_BYTES = 4 * 1024 * 1024
@@ -97,7 +100,7 @@ export class WatchStream implements IncomingListener {
       onEnd: (id, cancellation) => {
         this.#watchers.delete(id)
         if (this.#isClosed) return
-        if (cancellation === undefined) this.#fail(this.#reasonToMove())
+        if (cancellation === undefined) this.#move()
         else this.#send({ watch_id: id, canceled: true, ...cancellation }, 0)
       },
     }
@@ -186,7 +189,30 @@ export class WatchStream implements IncomingListener {
     await node.whenServing(needsLeader(this.#stream.context.headers) ? errors.noLeader : errors.stopped)
     node.store.touchToken(this.#stream)
     const { user } = await admission.admit(this.#stream, 'read', 0, () => !this.#isClosed)
+    const last = uint(create.start_revision) - 1
+    if (last > node.replica.machine.revision && !(await this.#mayConfirm(create, last))) return this.#move()
     await scheduler.result(Priority.Input, connection, () => this.#create(create, user))
+  }
+
+  /**
+   * Decides about a watch that starts beyond this node's next revision. etcd3 for Node.js resumes after the revision of
+   * any response, so the confirmation may have one before `last` only if the cluster has not got there either.
+   */
+  async #mayConfirm({ key }: WatchCreateRequest, last: number): Promise<boolean> {
+    const { node } = this.#deps
+    const { replica } = node
+    if (replica.isStale) return replica.waits.until(() => replica.machine.revision >= last, REFUSAL_DELAY_MS)
+    if (last <= node.revision) return true
+    const { account, address, authorization, context, peerName } = this.#stream
+    const caller = { account, address, authorization, peerName, needsLeader: needsLeader(context.headers) }
+    try {
+      node.report(await node.clusterRevision(key, caller))
+    } catch (error) {
+      if (!(error instanceof EtcdError)) throw error
+      // Any other error is about the request, and gets its usual response.
+      return error.code !== status.UNAVAILABLE
+    }
+    return true
   }
 
   #create(request: WatchCreateRequest, user: CallerIdentity): Promise<void> | void {
@@ -282,14 +308,20 @@ export class WatchStream implements IncomingListener {
       const now = node.clock.now()
       leaderlessSince = node.replica.status.leader === undefined ? (leaderlessSince ?? now) : undefined
       if (leaderlessSince !== undefined && now - leaderlessSince >= NO_LEADER_TIMEOUTS * node.deps.electionMs)
-        this.#fail(errors.noLeader)
+        this.#move(errors.noLeader)
     })
+  }
+
+  /** Ends the stream, so that its watches resume at another node. */
+  #move(reason = this.#reasonToMove()): void {
+    this.#stream.account?.markUnserved()
+    this.#fail(reason)
   }
 
   /** etcd's client gives up a watch after `no leader`, so only a client that has requested that error gets it. */
   #reasonToMove(): EtcdError {
-    const { isStale, status } = this.#deps.node.replica
-    const lacksLeader = isStale && status.leader === undefined
+    const { replica } = this.#deps.node
+    const lacksLeader = replica.isStale && replica.status.leader === undefined
     return lacksLeader && needsLeader(this.#stream.context.headers) ? errors.noLeader : errors.stopped
   }
 
@@ -392,7 +424,9 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
   open({ from, to }: KeyRange, previous: boolean, format: EventFormat<EtcdEventBatch>): void {
     const { node, stream } = this.#deps
     const created = new Writer(64)
-    node.writeHeader(created, node.revision)
+    // A client that resumed after a later revision would miss the changes that this node has yet to apply.
+    const revision = Math.min(node.revision, Math.max(node.replica.machine.revision, this.#sentUpTo))
+    node.writeHeader(created, revision)
     created.raw(this.#idField)
     created.bool(3, true)
     stream.send(created.finish())
@@ -434,6 +468,10 @@ export class Watcher implements WatchSink<EtcdEventBatch>, WatchOutput {
 
   get connection(): unknown {
     return this.#deps.stream.connection
+  }
+
+  get outlastsOutage(): boolean {
+    return this.#deps.stream.outlastsOutage === true
   }
 
   get congested(): boolean {

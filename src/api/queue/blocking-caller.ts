@@ -12,6 +12,7 @@ export class BlockingCaller implements Caller {
   readonly span: Caller['span']
   readonly trace: Caller['trace']
   readonly needsLeader: boolean
+  readonly outlastsOutage: boolean
   /** Only the outcome of a join tells a canceled call whether the key is its own. */
   readonly needsOutcome = true
   cancelled: boolean
@@ -28,6 +29,7 @@ export class BlockingCaller implements Caller {
     this.span = caller.span
     this.trace = caller.trace
     this.needsLeader = caller.needsLeader === true
+    this.outlastsOutage = caller.outlastsOutage === true
     this.cancelled = caller.cancelled === true
     this.#guards = guards
     caller.onCancel?.(() => {

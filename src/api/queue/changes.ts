@@ -46,6 +46,7 @@ export async function* changesOf(
   }
   const sink: WatchSink<Changes> = {
     guard,
+    outlastsOutage: caller.outlastsOutage === true,
     // Backpressure: until these events are consumed, later ones stay in the store.
     get congested() {
       return events.length > 0
@@ -55,7 +56,10 @@ export async function* changesOf(
       for (const event of batch) events.push(event)
       wake()
     },
-    end: () => fail(host.errors.stopped),
+    end() {
+      caller.account?.markUnserved()
+      fail(host.errors.stopped)
+    },
   }
   const whenAllowed = async (): Promise<void> => {
     const refusal = await guard.decision()

@@ -75,6 +75,7 @@ export class FeedStream {
    * all nodes.
    */
   #startIndex: number
+  #lastChosen: string | undefined
   /** The number of addresses tried or skipped since the last response. */
   #turns = 0
   /** The addresses that have failed in this round. */
@@ -143,11 +144,14 @@ export class FeedStream {
   }
 
   #nextEndpoint(): string {
-    const { configured, discovered } = this.#source.addresses
-    const turn = this.#turns++ % (configured.length + discovered.length)
-    return turn < configured.length
-      ? configured[(this.#startIndex + turn) % configured.length]!
-      : discovered[turn - configured.length]!
+    const { addresses } = this.#source
+    const { configured, discovered } = addresses
+    const start = this.#startIndex % configured.length
+    const order = [...configured.slice(start), ...configured.slice(0, start), ...discovered]
+    // A slow node still accepts the watch that it has just ended.
+    const comesLast = (each: string): boolean => each === this.#lastChosen && !addresses.mayBeBalancer(each)
+    order.sort((a, b) => Number(comesLast(a)) - Number(comesLast(b)))
+    return order[this.#turns++ % order.length]!
   }
 
   #dial(endpoint: string): void {
@@ -201,6 +205,7 @@ export class FeedStream {
 
   #choose(attempt: Attempt): void {
     this.#current = attempt
+    this.#lastChosen = attempt.endpoint
     this.#cancelRetry()
     for (const other of this.#attempts) if (other !== attempt) this.#abandon(other)
     const { addresses } = this.#source

@@ -5,6 +5,7 @@ import { ownEntry, type PendingWrite } from '../pending.ts'
 import type { SpaceGuard } from '../health/disk-space.ts'
 import type { CompactionSchedule } from '../state/compaction-schedule.ts'
 import type { FastWrites } from '../writes/fast-writes.ts'
+import type { StalenessState } from './staleness.ts'
 
 export interface HeartbeatNotesDeps {
   readonly spaceGuard: Pick<SpaceGuard, 'alert' | 'lowSpaceBytes' | 'peerReported'>
@@ -23,8 +24,10 @@ export class LifecycleNotes {
   leaderCommit: LogIndex = 0
   isBehind = false
   isLeaderBehind = false
-  /** See `Staleness`. */
-  isStale = false
+  /** This node's `RecentWait`, and the one that the leader has reported. */
+  recentWaitMs = 0
+  leaderWaitMs = 0
+  staleness: StalenessState = 'current'
   /** True if pings show that the other voters are near, so that a late reply means that its sender is busy. */
   isNetworkFast = false
   /** True while the leader refuses writes for lack of disk space. */
@@ -73,6 +76,8 @@ export class HeartbeatNotes {
         if (fullCommit > message.leaderCommit) messages[i] = { ...message, fullCommit }
         if (this.lifecycle.isOutOfSpace) messages[i] = { ...(messages[i] as Heartbeat), isOutOfSpace: true }
         if (this.lifecycle.isBehind) messages[i] = { ...(messages[i] as Heartbeat), isBehind: true }
+        const { recentWaitMs } = this.lifecycle
+        if (recentWaitMs > 0) messages[i] = { ...(messages[i] as Heartbeat), recentWaitMs }
         if (stopVerdict !== undefined) messages[i] = { ...(messages[i] as Heartbeat), stopVerdict }
       }
       if (message.type === 'timeoutNow' && this.lifecycle.isTransferManual)

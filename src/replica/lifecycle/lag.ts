@@ -21,14 +21,18 @@ export class Lag {
     this.#limitMs = Math.max(CAUGHT_UP_MS, electionMs)
   }
 
-  /** @param commit the leader's commit index, or undefined if it is unknown */
-  update(now: number, position: LogIndex, commit: LogIndex | undefined): void {
+  /**
+   * @param commit the leader's commit index, or undefined if it is unknown
+   * @param toleranceMs a node that has caught up may always take this long to reach an entry
+   */
+  update(now: number, position: LogIndex, commit: LogIndex | undefined, toleranceMs = 0): void {
     if (commit !== undefined && (position >= this.#target || this.#target === Infinity)) {
       this.#reachedAt = position >= commit ? now : this.#targetAt
       this.#target = commit
       this.#targetAt = now
     }
     const lagMs = now - this.#reachedAt
-    this.isCaughtUp = lagMs <= this.#limitMs * (this.isCaughtUp ? BEHIND_FACTOR : 1)
+    const isTolerated = this.isCaughtUp && now - this.#targetAt < toleranceMs
+    this.isCaughtUp = isTolerated || lagMs <= this.#limitMs * (this.isCaughtUp ? BEHIND_FACTOR : 1)
   }
 }

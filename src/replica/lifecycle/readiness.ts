@@ -2,13 +2,14 @@ import type { NotReady } from '../../health/findings.ts'
 import type { Clock } from '../../common/clock.ts'
 import type { NodeConfig } from '../../config/config.ts'
 import type { RaftNode } from '../../raft/node.ts'
-import { LIFECYCLE_FEATURE } from '../../transport/hello.ts'
+import { LIFECYCLE_FEATURE, RECENT_WAIT_FEATURE } from '../../transport/hello.ts'
 import type { Driver } from '../driver.ts'
 import type { LifecycleNotes } from './heartbeat-notes.ts'
 import type { Members } from '../membership/members.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { CurrentState } from '../state/current-state.ts'
 import { Lag } from './lag.ts'
+import { RecentWait, toleranceOf } from './recent-wait.ts'
 import type { Staleness } from './staleness.ts'
 import type { ReplicaEvents } from '../events.ts'
 
@@ -27,6 +28,8 @@ interface ReadinessDeps extends LifecycleDeps {
   readonly peers: Pick<Peers, 'has' | 'rivals' | 'view'>
   readonly events: ReplicaEvents
   readonly staleness: Staleness
+  /** See `WaitSample`. */
+  readonly writingMs: () => number
 }
 
 type ReadinessSettings = Pick<NodeConfig, 'electionMs' | 'join' | 'joinAs' | 'selfRepair'>
@@ -36,6 +39,7 @@ export class Readiness {
   readonly #settings: ReadinessSettings
   readonly #deps: ReadinessDeps
   readonly #lag: Lag
+  readonly #wait = new RecentWait()
   #notReady: NotReady | undefined = { kind: 'no commit index' }
   #unsubscribe: () => void
   #needsVote: boolean
@@ -62,10 +66,10 @@ export class Readiness {
     this.#notReady = this.#advance() ?? this.#missingVote() ?? peers.rivals.notReady
     if (!wasPromotable && this.#notReady?.kind === 'not a voter')
       for (const listener of events.promotable.listeners) listener()
-    if (notes.isStale !== staleness.isStale) {
-      notes.isStale = staleness.isStale
-      for (const listener of events.stale.listeners) listener(notes.isStale)
-    }
+    const previous = notes.staleness
+    notes.staleness = staleness.state
+    if (previous !== staleness.state)
+      for (const listener of events.stale.listeners) listener(staleness.state, previous)
     if (wasReady === (this.#notReady === undefined)) return
     if (wasReady) this.#unsubscribe = this.#followApplying()
     else this.#unsubscribe()
@@ -79,7 +83,7 @@ export class Readiness {
 
   /** Records the node's progress, and returns what it still lacks. */
   #advance(): NotReady | undefined {
-    const { clock, driver, members, notes, peers, raft, staleness, state } = this.#deps
+    const { clock, driver, members, notes, peers, raft, staleness, state, writingMs } = this.#deps
     const { electionMs } = this.#settings
     const { leader, term } = driver.status
     const { applied } = state.machine
@@ -93,28 +97,36 @@ export class Readiness {
         leader === members.self ||
         peers.has(leader, LIFECYCLE_FEATURE))
     const applicable = raft.applicableIndex
-    // All nodes apply a large delete at the same time, so slow applying must not make a ready node unready.
-    if (this.#lag.isCaughtUp) this.#lag.update(now, applicable, knowsCommit ? commit : undefined)
+    if (staleness.isStale) this.#wait.reset()
+    this.#wait.update({ now, writingMs: writingMs(), applicable, applied: applied.index })
+    notes.recentWaitMs = this.#wait.ms
+    const isLeader = leader === members.self
+    const leaderWaitMs = isLeader ? notes.recentWaitMs : notes.leaderWaitMs
+    if (this.#lag.isCaughtUp) {
+      // All nodes apply a large delete at the same time, so applying counts only against a leader's report of its own.
+      const isComparable = leader !== undefined && !isLeader && peers.has(leader, RECENT_WAIT_FEATURE)
+      const position = isComparable ? applied.index : applicable
+      this.#lag.update(now, position, knowsCommit ? commit : undefined, toleranceOf(leaderWaitMs))
+    }
     // A new leader's commit index is out of date until an entry of its term commits.
     else this.#lag.update(now, applied.index, knowsCommit && applied.term === term ? commit : undefined)
     const { isCaughtUp } = this.#lag
-    const hasLeader = leader !== undefined
-    const isLeaderBehind = leader === members.self || notes.isLeaderBehind
     staleness.update({
       now,
-      hasLeader,
+      leader: isLeader ? 'self' : leader === undefined ? 'none' : 'other',
       isCaughtUp,
-      isLeaderBehind,
+      isLeaderBehind: notes.isLeaderBehind,
+      leaderWaitMs,
       commit,
       applicable,
       applied: applied.index,
     })
     const { stall } = staleness
+    const entries = commit - applied.index
     notes.isBehind = !isCaughtUp || stall !== undefined || staleness.isDiskSlow
+    if (staleness.state === 'recovering') return { kind: 'behind', entries, isRecovering: true }
     if (stall !== undefined || isCaughtUp) return stall
-    return commit > applied.index
-      ? { kind: 'behind', entries: commit - applied.index }
-      : { kind: 'no commit index' }
+    return entries > 0 ? { kind: 'behind', entries } : { kind: 'no commit index' }
   }
 
   #missingVote(): NotReady | undefined {

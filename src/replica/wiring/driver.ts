@@ -1,5 +1,5 @@
 import { EntryKind } from '../../raft/types.ts'
-import { Watches } from '../../watch/watches.ts'
+import { Watches, type WatchesToEnd } from '../../watch/watches.ts'
 import { Driver, type DriverDeps, type DriverSettings } from '../driver.ts'
 import type { StateDigests } from '../health/state-checker.ts'
 import { LeaseKeeper } from '../leases/lease-keeper.ts'
@@ -19,6 +19,17 @@ import { ClusterClock, ownEntries } from '../writes/own-entries.ts'
 import { KeptResponses, type KeptResponsesDeps } from '../health/kept-responses.ts'
 import { Stamper, isAddedStamp } from '../writes/stamper.ts'
 import { Level } from '../../wire/feature-level.ts'
+import type { StalenessState } from '../lifecycle/staleness.ts'
+
+const WATCHES_TO_END: Readonly<Record<StalenessState, WatchesToEnd>> = Object.freeze({
+  current: 'none',
+  leaderless: 'impatient',
+  isolated: 'complete',
+  stalled: 'complete',
+  // The history of a slow node keeps growing, and a watch may never reach its end.
+  behind: 'all',
+  recovering: 'complete',
+})
 
 /** Everything that a driver and its subscribers are built from. */
 export type DriverParts = Omit<
@@ -127,11 +138,11 @@ export function wireDriver(
     onError: events.onError,
     maxWatches: config.maxWatches,
     maxBytes: config.responseBytes,
-    isStale: () => lifecycle.isStale,
+    watchesToEnd: () => WATCHES_TO_END[lifecycle.staleness],
     mayServe: () => guard.notServing === undefined,
   })
   events.advanced.subscribe(watches.applied.bind(watches))
-  events.stale.subscribe((isStale) => isStale && watches.becameStale())
+  events.stale.subscribe((state) => state !== 'current' && watches.becameStale())
   events.replaced.subscribe(() => watches.stateReplaced())
   events.peerConnected.subscribe(() => (clusterClock.isStampWanted = true))
   events.applied.subscribe(({ index, kind, data }) => {

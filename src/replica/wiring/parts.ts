@@ -345,7 +345,8 @@ function lifecycleParts(
     stateBlockedMs: () => checkpointer.blockedMs,
     readingMs: (store) => driver.readingMs(store),
   })
-  const readiness = new Readiness(config, { ...shared, events, peers, staleness })
+  const writingMs = (): number => Math.max(logWrites.runningMs, checkpointer.waitingMs)
+  const readiness = new Readiness(config, { ...shared, events, peers, staleness, writingMs })
   const departure = new Departure(config, { ...shared, followers, logger })
   const priority = new LeaderPriority(config, {
     ...shared,
@@ -364,7 +365,7 @@ function lifecycleParts(
     if (status.role !== 'leader') memberChanges.leadershipLost()
     leadership.changed(status)
     // The requests that have waited for this leader are about to be sent again.
-    if (notes.isStale) readiness.update()
+    if (staleness.isStale) readiness.update()
   })
   events.ticked.subscribe(() => {
     // Requests cause extra ticks, and must not pay for this.

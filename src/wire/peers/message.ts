@@ -91,6 +91,7 @@ function writeMessage(writer: Writer, message: Message): void {
       if (message.isOutOfSpace) writer.optionalBool(6, true)
       if (message.stopVerdict !== undefined) writer.bytes(7, Buffer.from(message.stopVerdict))
       if (message.isBehind) writer.optionalBool(8, true)
+      if (message.recentWaitMs !== undefined) writer.optionalUint(9, message.recentWaitMs)
       break
     case 'heartbeatReply':
       writer.optionalUint(1, message.readContext)
@@ -239,20 +240,19 @@ function readBody(envelope: Envelope, field: number, body: Reader): Message {
     }
     case BODY_FIELD.heartbeat: {
       const verdicts: Uint8Array[] = []
-      const [leaderCommit, readContext, leaseFrom, isNews, fullCommit, isOutOfSpace, isBehind] = readNumbers(
-        body,
-        0x3a,
-        verdicts,
-      )
+      const [leaderCommit, readContext, leaseFrom, isNews, fullCommit, isOutOfSpace, isBehind, recentWaitMs] =
+        readNumbers(body, 0x3a, verdicts)
       if (isNews !== 0) return { type: 'heartbeat', from, to, term, leaderCommit, readContext, isNews: true }
       const heartbeat = { type: 'heartbeat', from, to, term, leaderCommit, readContext } as const
-      if (leaseFrom + fullCommit + isOutOfSpace + isBehind + verdicts.length === 0) return heartbeat
+      if (leaseFrom + fullCommit + isOutOfSpace + isBehind + recentWaitMs + verdicts.length === 0)
+        return heartbeat
       return {
         ...heartbeat,
         ...(leaseFrom > 0 && { leaseFrom }),
         ...(fullCommit > 0 && { fullCommit }),
         ...(isOutOfSpace > 0 && { isOutOfSpace: true }),
         ...(isBehind > 0 && { isBehind: true }),
+        ...(recentWaitMs > 0 && { recentWaitMs }),
         ...(verdicts.length > 0 && { stopVerdict: Buffer.from(verdicts.at(-1)!).toString() }),
       }
     }
@@ -303,8 +303,8 @@ function readNumbers(
   body: Reader,
   commandsTag = 0,
   commands: Uint8Array[] = [],
-): [number, number, number, number, number, number, number] {
-  const numbers: [number, number, number, number, number, number, number] = [0, 0, 0, 0, 0, 0, 0]
+): [number, number, number, number, number, number, number, number] {
+  const numbers: [number, number, number, number, number, number, number, number] = [0, 0, 0, 0, 0, 0, 0, 0]
   for (let tag = body.tag(); tag !== 0; tag = body.tag()) {
     if (tag === 0x08) numbers[0] = body.uint()
     else if (tag === 0x10) numbers[1] = body.uint()
@@ -313,6 +313,7 @@ function readNumbers(
     else if (tag === 0x28) numbers[4] = body.uint()
     else if (tag === 0x30) numbers[5] = body.uint()
     else if (tag === 0x40) numbers[6] = body.uint()
+    else if (tag === 0x48) numbers[7] = body.uint()
     else if (tag === commandsTag) {
       assertRoom(commands.length, 'commands')
       commands.push(new Uint8Array(body.bytes()))

@@ -38,7 +38,7 @@ class Fixture implements AsyncDisposable {
       // Nothing here may depend on a later retry.
       clock: { ...systemClock(), after: () => ({ cancel() {} }) },
       scheduler: new Scheduler(systemClock()),
-      isStale: () => false,
+      watchesToEnd: () => 'none',
       failed: (error) => assert.fail(String(error)),
     })
   }

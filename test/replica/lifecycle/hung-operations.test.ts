@@ -147,7 +147,14 @@ it('a leader whose disk hangs stays for longer if the others are no majority', (
   }))
 
 describe('a long read makes no node stale', () => {
-  const CURRENT = { hasLeader: true, isCaughtUp: true, commit: 1, applicable: 1, applied: 1 }
+  const CURRENT = {
+    leader: 'other',
+    isCaughtUp: true,
+    leaderWaitMs: 0,
+    commit: 1,
+    applicable: 1,
+    applied: 1,
+  } as const
   const isStaleAfter = (seconds: readonly number[], isLeaderBehind: boolean): boolean => {
     let now = 0
     const disk = { logWrites: { runningMs: 0 }, stateBlockedMs: () => 0, readingMs: () => now }

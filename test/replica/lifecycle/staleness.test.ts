@@ -1,12 +1,18 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { Rng } from '../../../campaigns/sim/engine/rng.ts'
 import { conditionsOf, healthOf } from '../../../src/replica/health/conditions.ts'
+import { RecentWait } from '../../../src/replica/lifecycle/recent-wait.ts'
 import { STALE_MESSAGE, Staleness } from '../../../src/replica/lifecycle/staleness.ts'
+import { Peers } from '../../../src/replica/peers/peers.ts'
+import { RECENT_WAIT_FEATURE } from '../../../src/transport/hello.ts'
 import { memberChange } from '../../../src/wire/admin/members.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
 
 /** A few writes fill the memory for unwritten changes. */
 const SETTINGS = () => ({ maxUnwrittenBytes: 16 * 1024 })
+
+const DEFAULTS = () => ({})
 
 /** Writes steadily, and returns the nodes that were stale at any time. */
 function writeFor(cluster: SimulatedCluster, milliseconds: number): string[] {
@@ -17,6 +23,23 @@ function writeFor(cluster: SimulatedCluster, milliseconds: number): string[] {
     for (const id of cluster.running) if (cluster.replica(id).isStale) stale.add(id)
   }
   return [...stale]
+}
+
+/** Makes each of a node's next entries take this long. Returns a function that ends that. */
+function applySlowly(cluster: SimulatedCluster, id: string, entryMs: number, count = Infinity): () => void {
+  const { machine } = cluster.replica(id)
+  const applyPart = machine.applyPart.bind(machine)
+  let doneAt: number | undefined
+  machine.applyPart = (entry) => {
+    doneAt ??= cluster.events.now + entryMs
+    const isBusy = count > 0 && cluster.events.now < doneAt
+    cluster.process(id).turnMs = isBusy ? 20 : 0
+    if (isBusy) return undefined
+    doneAt = undefined
+    count--
+    return applyPart(entry)
+  }
+  return () => void (count = 0)
 }
 
 function nodeWithRole(cluster: SimulatedCluster, role: string): string {
@@ -51,7 +74,12 @@ describe('a stale node', () => {
     })
     const behind = { isCaughtUp: false, isLeaderBehind: true, commit: 9, applicable: 1, applied: 1 }
     const states = [0, 1, 2, 3, 4].map((second) => {
-      staleness.update({ ...behind, now: 1000 * second, hasLeader: second % 2 === 0 })
+      staleness.update({
+        ...behind,
+        leaderWaitMs: 0,
+        now: 1000 * second,
+        leader: second % 2 === 0 ? 'other' : 'none',
+      })
       return staleness.isStale
     })
     assert.deepEqual(states, [false, false, false, true, true])
@@ -73,6 +101,66 @@ describe('a stale node', () => {
           assert.deepEqual(writeFor(cluster, 1000), [])
           assert.equal(cluster.replica(id).view().notReady, undefined)
         }))
+})
+
+describe('a slow node', () => {
+  for (const role of ['follower', 'read replica'])
+    it(`is stale and unready while it is a ${role} that applies at a tenth of the rate of writes`, () =>
+      SimulatedCluster.run(3, DEFAULTS, (cluster) => {
+        const id = nodeWithRole(cluster, role)
+        const speedUp = applySlowly(cluster, id, 2500)
+        assert.deepEqual(writeFor(cluster, 4000), [])
+        assert.deepEqual(writeFor(cluster, 7000), [id])
+        writeFor(cluster, 60_000)
+        assert.equal(cluster.replica(id).view().notReady?.kind, 'behind')
+        assert.equal(cluster.log.filter((line) => line.includes('stale')).length, 1)
+
+        speedUp()
+        writeFor(cluster, 1000)
+        assert.deepEqual(writeFor(cluster, 1000), [])
+      }))
+
+  it('does not flap if it catches up between its stalls', () =>
+    SimulatedCluster.run(3, SETTINGS, (cluster) => {
+      const id = cluster.followers[0]!
+      for (let round = 0; round < 10; round++) {
+        cluster.hangDisk(id, 'log')
+        writeFor(cluster, 6000)
+        cluster.hangDisk(id, false)
+        writeFor(cluster, 6000)
+      }
+      assert.equal(cluster.log.filter((line) => line.includes(STALE_MESSAGE)).length, 2)
+      assert.match(JSON.stringify(conditionsOf(cluster.replica(id).view())), /fallen behind repeatedly/)
+      writeFor(cluster, 11_000)
+      assert.deepEqual(writeFor(cluster, 1000), [])
+    }))
+
+  it('is found as quickly as usual, two minutes after all nodes were slow', () =>
+    SimulatedCluster.run(3, SETTINGS, (cluster) => {
+      for (const id of cluster.ids) cluster.setSyncMs(id, 10_000)
+      writeFor(cluster, 20_000)
+      for (const id of cluster.ids) cluster.setSyncMs(id, 1)
+      writeFor(cluster, 140_000)
+      const id = cluster.followers[0]!
+      cluster.hangDisk(id, 'log')
+      assert.deepEqual(writeFor(cluster, 5000), [id])
+    }))
+})
+
+describe('a node without a leader', () => {
+  it('takes an outage of a minute for one, but not a much longer time', () =>
+    SimulatedCluster.run(3, SETTINGS, (cluster) => {
+      const [id, ...others] = [...cluster.followers, cluster.leader]
+      const states: string[] = []
+      cluster.replica(id).events.stale.observe((state) => void states.push(state))
+      for (const outageMs of [60_000, 75_000]) {
+        for (const other of others) cluster.kill(other)
+        cluster.advance(outageMs)
+        for (const other of others) cluster.start(other)
+        cluster.advance(5000)
+      }
+      assert.deepEqual(states, ['leaderless', 'current', 'leaderless', 'isolated', 'current'])
+    }))
 })
 
 describe('a lagging node', () => {
@@ -97,7 +185,12 @@ describe('a lagging node', () => {
       const current = { isCaughtUp: true, isLeaderBehind: false, commit: 1, applicable: 1, applied: 1 }
       for (now of [0, limitMs / 2, limitMs - 1, limitMs, limitMs + 1]) {
         logWrites.runningMs = waitedMs('a log write')
-        staleness.update({ ...current, now, hasLeader: !waitsFor('a leader') })
+        staleness.update({
+          ...current,
+          leaderWaitMs: 0,
+          now,
+          leader: waitsFor('a leader') ? 'none' : 'other',
+        })
         assert.equal(staleness.isLagging, now === limitMs, `at ${now} ms`)
         assert.equal(staleness.isStale, now === limitMs && cause === 'a leader')
       }
@@ -146,6 +239,40 @@ describe('no node is stale', () => {
         for (const id of cluster.ids) assert.equal(cluster.replica(id).view().notReady, undefined)
         assert.equal(cluster.replica(cluster.leader).status.term, status.term)
       }))
+
+  for (const [meanMs, seed] of [1000, 2000, 4000].flatMap((ms) => [1, 2, 3].map((i) => [ms, i] as const)))
+    it(`or unready, if all disks stall at different times, for ${meanMs} ms on average (${seed})`, () =>
+      SimulatedCluster.run(3, SETTINGS, (cluster) => {
+        const rng = new Rng(seed)
+        for (let elapsedMs = 0; elapsedMs < 120_000; elapsedMs += 1000) {
+          for (const id of cluster.ids) cluster.setSyncMs(id, meanMs * rng.between(0.5, 1.5))
+          assert.deepEqual(writeFor(cluster, 1000), [], `after ${elapsedMs} ms`)
+          for (const id of cluster.ids) assert.equal(cluster.replica(id).view().notReady, undefined)
+        }
+      }))
+
+  for (const [leaderMs, followerMs] of [
+    [2000, 4000],
+    [10_000, 20_000],
+    [60_000, 80_000],
+  ] as const)
+    it(`or unready, if an entry takes ${leaderMs} ms on the leader, and ${followerMs} ms on the others`, () =>
+      SimulatedCluster.run(3, DEFAULTS, (cluster) => {
+        const { leader } = cluster
+        for (const id of cluster.ids) applySlowly(cluster, id, id === leader ? leaderMs : followerMs, 1)
+        for (let elapsedMs = 0; elapsedMs < followerMs + 10_000; elapsedMs += 1000) {
+          assert.deepEqual(writeFor(cluster, 1000), [], `after ${elapsedMs} ms`)
+          for (const id of cluster.ids) assert.equal(cluster.replica(id).view().notReady, undefined)
+        }
+      }))
+
+  it('if a leader of 0.5.0, which reports no waits, is as slow as its followers', (t) =>
+    SimulatedCluster.run(3, DEFAULTS, (cluster) => {
+      t.mock.getter(RecentWait.prototype, 'ms', () => 0)
+      t.mock.method(Peers.prototype, 'has', (_id: string, feature: string) => feature !== RECENT_WAIT_FEATURE)
+      for (const id of cluster.ids) applySlowly(cluster, id, 20_000, 1)
+      assert.deepEqual(writeFor(cluster, 30_000), [])
+    }))
 
   it('during an election, or after its own pause', () =>
     SimulatedCluster.run(3, SETTINGS, (cluster) => {

@@ -137,7 +137,10 @@ class SteadyNetwork extends Network {
 }
 
 const ignore = (): void => {}
-const account = new ClientAccount('10.0.0.1:50000', undefined, 0, () => 0)
+const account = new ClientAccount('10.0.0.1:50000', undefined, 0, {
+  clock: { now: () => 0 },
+  activate: ignore,
+})
 const counter = new CallCounter()
 const events = new Events()
 const network = new SteadyNetwork(events, new Rng(1), NETWORK_MS, { delivered: ignore, lost: ignore })

@@ -38,6 +38,7 @@ export function maintenanceMethods(node: EtcdNode): Readonly<Record<string, Meth
     async Status(_request: object, caller) {
       // Keep a token alive even if it is only used for this call.
       node.store.touchToken(caller)
+      await node.whenReplayed()
       const { leader, term, lastIndex, lastApplied, alarm } = replica.view()
       const disk = (await replica.diskStatus.read()) ?? replica.diskStatus.last
       const { stateBytes = 0, logBytes = 0, freeBytes = 0 } = disk ?? {}
@@ -88,6 +89,7 @@ export function maintenanceMethods(node: EtcdNode): Readonly<Record<string, Meth
       return { header: node.header(), hash: crc32(replica.view().stateHash) }
     },
     async HashKV(request: { readonly revision: string }, caller) {
+      await node.whenReplayed()
       const revision = uint(request.revision) || replica.machine.revision
       const hash = await hashAt(node, revision, caller)
       const compact = node.compactRevision || -1

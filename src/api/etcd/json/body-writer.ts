@@ -1,5 +1,6 @@
 import type { PlainResponse } from '../../../rpc/plain-request.ts'
 import { Priority, type Scheduler } from '../../../common/scheduler.ts'
+import { cutOff } from './client-quirks.ts'
 import type { Chunk } from './responses.ts'
 import type { ErrorHandler } from '../../../common/error-handler.ts'
 
@@ -41,6 +42,7 @@ export class BodyWriter {
   readonly #queue = new Set<Message>()
   #isWriting = false
   #isEnding = false
+  #isComplete = true
   #isClosed: boolean
   #isManuallyFramed = false
   #onDrain: (() => void) | undefined
@@ -84,8 +86,14 @@ export class BodyWriter {
     this.add(asHttpChunk(produce), bytes)
   }
 
-  /** Ends the response after all queued messages. */
-  end(): void {
+  /**
+   * Ends the response after all queued messages.
+   *
+   * @param isComplete false to break it off
+   */
+  end(isComplete = true): void {
+    if (this.#isEnding) return
+    this.#isComplete = isComplete
     this.#isEnding = true
     this.#start()
   }
@@ -110,6 +118,7 @@ export class BodyWriter {
     }
     this.#isWriting = false
     if (!this.#isEnding || this.#isClosed) return
+    if (!this.#isComplete) return cutOff(this.#response)
     // Let Node write the terminating chunk.
     if (this.#isManuallyFramed) this.#response.chunkedEncoding = true
     this.#response.end()

@@ -12,6 +12,7 @@ import { type Method, methodsOf } from '../messages.ts'
 import type { EtcdServices } from '../services.ts'
 import { type BodyPool, BodyWriter } from './body-writer.ts'
 import { JsonCodec } from './codec.ts'
+import { cutOff, mustCutOff, needsCurrentReads } from './client-quirks.ts'
 import { HTTP_PATHS } from './paths.ts'
 import { JsonError } from './tokens.ts'
 import { type Chunk, JsonResponses } from './responses.ts'
@@ -142,7 +143,7 @@ export function jsonGateway(
       const local = new LocalCall(method.path, requests[0]!, caller, {
         respond: (message) => respond(response, responseType, message, caller),
         respondInSlices: (length) => respondInSlices(response, responseType, length, caller),
-        fail: (failure) => sendError(response, failure),
+        fail: (failure) => sendError(response, failure, mustCutOff(request, response, failure.code)),
         onError,
       })
       services.unary.get(method.path)!(local)
@@ -245,6 +246,8 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
     connection: account?.number,
     authorization: authorizationIn(headersOf(request)),
     needsLeader: needsLeader(headersOf(request)),
+    needsCurrentReads: needsCurrentReads(request),
+    outlastsOutage: !needsLeader(headersOf(request)),
     trace: traceIn(headersOf(request)),
     traceHeaders: headersOf(request),
     get cancelled() {
@@ -258,9 +261,11 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
   }
 }
 
-function sendError(response: PlainResponse, { code, details }: CallStatus): void {
-  const text = JSON.stringify({ code, message: details })
-  sendText(response, HTTP_STATUS[code] ?? 500, JSON_TYPE, text)
+function sendError(response: PlainResponse, { code, details }: CallStatus, isCutOff = false): void {
+  const [httpStatus, text] = [HTTP_STATUS[code] ?? 500, JSON.stringify({ code, message: details })]
+  if (!isCutOff || response.headersSent) return sendText(response, httpStatus, JSON_TYPE, text)
+  response.writeHead(httpStatus, { 'Content-Type': JSON_TYPE })
+  cutOff(response, text)
 }
 
 function sendText(response: PlainResponse, code: number, type: string, text: string): void {
@@ -283,6 +288,8 @@ class JsonStream extends CountedCall implements EtcdStream {
   readonly connection: Caller['connection']
   readonly address: string | undefined
   readonly account: Caller['account']
+  readonly outlastsOutage: boolean
+  readonly #request: PlainRequest
   readonly #response: PlainResponse
   readonly #body: BodyWriter
   readonly #toLine: (message: OutgoingMessage) => IterableIterator<Chunk>
@@ -297,7 +304,7 @@ class JsonStream extends CountedCall implements EtcdStream {
   constructor(
     request: PlainRequest,
     response: PlainResponse,
-    { account, address, authorization, connection }: Caller,
+    { account, address, authorization, connection, outlastsOutage }: Caller,
     pool: BodyPool,
     toLine: (message: OutgoingMessage) => IterableIterator<Chunk>,
   ) {
@@ -305,6 +312,8 @@ class JsonStream extends CountedCall implements EtcdStream {
     this.traceHeaders = headersOf(request)
     this.context = { headers: this.traceHeaders }
     this.authorization = authorization
+    this.outlastsOutage = outlastsOutage === true
+    this.#request = request
     this.#response = response
     this.connection = connection
     this.address = address
@@ -379,13 +388,14 @@ class JsonStream extends CountedCall implements EtcdStream {
     const { code, details } = finalStatus
     this.reportIfUnexpected(finalStatus)
     this.reportEnd(code)
+    const isCutOff = mustCutOff(this.#request, this.#response, code)
     this.#writeHead(code === status.OK ? 200 : (HTTP_STATUS[code] ?? 500))
     if (code !== status.OK)
       this.#body.addAsSingleChunk(
         () => [`${JSON.stringify({ error: { code, message: details } })}\n`].values(),
         0,
       )
-    this.#body.end()
+    this.#body.end(!isCutOff)
   }
 
   abort(): void {
@@ -416,6 +426,8 @@ class LocalCall extends CountedCall implements UnaryCall {
   readonly isNode = false
   readonly congested = false
   readonly needsLeader: boolean
+  readonly needsCurrentReads: boolean
+  readonly outlastsOutage: boolean
   readonly connection: Caller['connection']
   readonly address: string | undefined
   readonly account: Caller['account']
@@ -439,6 +451,8 @@ class LocalCall extends CountedCall implements UnaryCall {
     this.account = caller.account
     this.deadline = caller.deadline ?? Infinity
     this.needsLeader = caller.needsLeader ?? false
+    this.needsCurrentReads = caller.needsCurrentReads ?? false
+    this.outlastsOutage = caller.outlastsOutage ?? false
     this.peerName = caller.peerName
     this.authorization = caller.authorization
     this.trace = caller.trace

@@ -101,7 +101,10 @@ export function kvMethods(node: EtcdNode): Readonly<Record<string, MethodHandler
   }
 
   return {
-    Range: async (request: RangeRequest) => new PacedResponse(node, (job) => handleRange(job, request)),
+    Range: async (request: RangeRequest) => {
+      if (request.serializable) await node.whenReplayed()
+      return new PacedResponse(node, (job) => handleRange(job, request))
+    },
     Put: put,
     DeleteRange: deleteRange,
     Txn: async (request: TxnRequest, caller, bytes) => {

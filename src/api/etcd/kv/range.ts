@@ -1,7 +1,6 @@
 import type { Caller } from '../../../rpc/message-stream.ts'
 import { status } from '../../../rpc/status.ts'
 import { bytesFieldSize, Writer } from '../../../wire/encoding/protobuf.ts'
-import { keyAfter, WHOLE_RANGE } from '../../../wire/keys/range.ts'
 import { keyEntrySize } from '../../../wire/keys/reads.ts'
 import type { KeyEntry } from '../../../wire/types.ts'
 import { EtcdError, errors } from '../errors.ts'
@@ -79,6 +78,7 @@ export async function streamRange(
 ): Promise<void> {
   const plan = planOf(request)
   checkStreamable(request, plan)
+  if (request.serializable) await node.whenReplayed()
   await ReadJob.run(node, caller, async (job) => {
     if (plan.sort !== undefined) {
       let message: Uint8Array[] = []
@@ -183,10 +183,7 @@ async function currentRevision(
   { node, caller }: ReadJob,
   { key, serializable }: RangeRequest,
 ): Promise<number> {
-  if (serializable) return node.revision
-  const range = { ...WHOLE_RANGE, from: key, to: keyAfter(key), countOnly: true }
-  return (await node.store.read({ keys: [], range, consistency: 'linearizable', revision: 0 }, caller))
-    .revision
+  return serializable ? node.revision : node.clusterRevision(key, caller)
 }
 
 async function startCursor(
@@ -196,8 +193,11 @@ async function startCursor(
   caller: Caller,
 ): Promise<Cursor> {
   await checkRevision(node, request, caller)
-  // A node may read its local state, unless its clients have already seen a newer revision.
-  return { query, revision: uint(request.revision), isStale: request.serializable && node.isCurrent }
+  return {
+    query,
+    revision: uint(request.revision),
+    isStale: request.serializable && node.mayReadLocally(caller),
+  }
 }
 
 /** Rejects with EtcdError if the requested revision is compacted as far as etcd clients are concerned. */

@@ -69,7 +69,9 @@ export async function readTxn(job: ReadJob, request: TxnRequest): Promise<Part[]
  */
 async function confirmedRevision(job: ReadJob, request: TxnRequest): Promise<number> {
   const reads = withNested(request).flatMap(readsOf)
-  const isStale = reads.length > 0 && reads.every(({ serializable }) => serializable) && job.node.isCurrent
+  const isSerializable = reads.length > 0 && reads.every(({ serializable }) => serializable)
+  if (isSerializable) await job.node.whenReplayed()
+  const isStale = isSerializable && job.node.mayReadLocally(job.caller)
   const ranges = rangesOf(request)
   if (ranges.length === 0) ranges.push(ANY_KEY)
   let revision = 0

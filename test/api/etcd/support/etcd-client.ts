@@ -38,7 +38,10 @@ function grpcCaller(address: string, headers: Readonly<Record<string, string>>):
       clients.set(service, client)
     }
     try {
-      const { requestStream } = (ETCD_PROTOS[`${scope}.${service}`] as ServiceDefinition)[name]!
+      const { requestStream, responseStream } = (ETCD_PROTOS[`${scope}.${service}`] as ServiceDefinition)[
+        name
+      ]!
+      if (responseStream && !requestStream) return omitEmpty((await client.responses(name, request)).at(-1)!)
       return omitEmpty(
         requestStream ? (await client.stream(name, [request])).at(-1)! : await client.call(name, request),
       )

@@ -1,0 +1,41 @@
+// HTTP clients differ in what they take for a failure, and in what makes them try another node.
+import type { PlainRequest, PlainResponse } from '../../../rpc/plain-request.ts'
+import { status } from '../../../rpc/status.ts'
+
+/** Before 4.0.6, Patroni repeats a call that got status 503 at the same node, and leaves only a broken connection. */
+const OLD_PATRONI = /^Patroni\/(?:[0-3]\.|4\.0\.[0-5]\b)/
+
+const PATRONI = /^Patroni\//
+
+/** Without `--fail`, curl exits with 0 after any complete response. */
+const CURL = /^curl\//
+
+/** The calls after which a script would go on as if it held a lock, or had seen all changes. */
+const WAITING_CALL = /\/(?:watch|lock\/lock|election\/(?:campaign|observe))(?:\?|$)/
+
+/**
+ * True if the response to a call that this node cannot serve must be left incomplete, after the error has been sent.
+ * That includes every response that has begun with status 200.
+ */
+export function mustCutOff(
+  { headers, url = '' }: PlainRequest,
+  response: PlainResponse,
+  code: number,
+): boolean {
+  if (code !== status.UNAVAILABLE) return false
+  const client = headers['user-agent'] ?? ''
+  return response.headersSent || OLD_PATRONI.test(client) || (CURL.test(client) && WAITING_CALL.test(url))
+}
+
+/**
+ * True if a serializable read at a stale node must go to the leader. Patroni has no other reads, and a replica may not
+ * write for hours. It would keep renewing its lease through this node, and never see that its primary has died.
+ */
+export function needsCurrentReads({ headers }: PlainRequest): boolean {
+  return PATRONI.test(headers['user-agent'] ?? '')
+}
+
+/** Breaks a response, once `text` and everything before it have been sent. */
+export function cutOff(response: PlainResponse, text = ''): void {
+  response.write(text, () => response.destroy())
+}
