@@ -1,4 +1,4 @@
-import { InvalidArgumentError } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 
 /**
  * Parses a non-negative integer for commander.
@@ -24,4 +24,11 @@ export function oneOf<T extends string>(choices: readonly T[]): (text: string) =
 /** Returns a commander parser for a comma-separated list, using `parse` for each item. */
 export function listOf<T>(parse: (text: string) => T): (text: string) => T[] {
   return (text) => text.split(',').map((item) => parse(item.trim()))
+}
+
+/** An option that takes a list of these choices, and defaults to all of them. */
+export function selection(name: string, choices: readonly string[]): Option {
+  return new Option(`--${name} <list>`, `any of ${choices.join(', ')}`)
+    .argParser(listOf(oneOf(choices)))
+    .default(choices, 'all')
 }

@@ -11,7 +11,10 @@ const HOST = '127.0.0.1'
  */
 export class Forwarder {
   readonly address: string
+  /** While there are none, new connections are closed. */
   targets: readonly string[]
+  /** The number of connections that it has accepted. */
+  connections = 0
   readonly #port: number
   readonly #sockets = new Set<Socket>()
   #server: Server | undefined
@@ -57,7 +60,9 @@ export class Forwarder {
 
   #forward(caller: Socket): void {
     caller.on('error', () => {})
+    this.connections++
     if (this.#isSilent) return
+    if (this.targets.length === 0) return void caller.destroy()
     const port = Number(this.targets[this.#turn++ % this.targets.length]!.split(':')[1])
     const target = connect({ host: HOST, port, noDelay: true }).on('error', () => {})
     this.#pass(caller, target)

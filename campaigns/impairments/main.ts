@@ -4,9 +4,9 @@ import { once } from 'node:events'
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { availableParallelism, tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Command, Option } from 'commander'
+import { Command } from 'commander'
 import { type System, SYSTEMS } from '../../bench/failover/systems.ts'
-import { listOf, oneOf, wholeNumber } from '../../bench/option-parsers.ts'
+import { selection, wholeNumber } from '../../bench/option-parsers.ts'
 import { type Need, provide } from '../../scripts/checks/needs.mjs'
 import { build, prepareWorkspace } from '../languages/examples.ts'
 import { buildEtcdGo } from './clients/etcd-go.ts'
@@ -48,12 +48,6 @@ interface Options {
   readonly parallel: number
   readonly build: boolean
   readonly json?: string | true
-}
-
-function selection(name: string, choices: readonly string[]): Option {
-  return new Option(`--${name} <list>`, `any of ${choices.join(', ')}`)
-    .argParser(listOf(oneOf(choices)))
-    .default(choices, 'all')
 }
 
 /** The clients of all balancers share a row. Direct clients need their own, in which the advertised addresses work. */

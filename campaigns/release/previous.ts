@@ -13,7 +13,10 @@ export const PREVIOUS: Release = { debianVersion: '1:0.5.0', commit: '42c4f64d',
 export const RELEASE_0_3: Release = { debianVersion: '0.3.0', commit: 'c1ab673b', level: 11 }
 
 /** Builds an earlier release from Git, in a subdirectory of `dir`, and returns that. */
-export async function buildPrevious(dir: string, { commit } = PREVIOUS): Promise<string> {
+export async function buildPrevious(
+  dir: string,
+  { commit }: Pick<Release, 'commit'> = PREVIOUS,
+): Promise<string> {
   const tree = join(dir, commit)
   const root = join(import.meta.dirname, '..', '..')
   await run('git', ['archive', `--prefix=${commit}/`, '--output', `${tree}.tar`, commit], { cwd: root })

@@ -9,7 +9,7 @@ import type { Probes } from '../probes.ts'
 import type { Scene } from '../scene.ts'
 
 const SOURCE = join(ROOT, 'bench/failover/client/keepalive')
-const PROGRAM = join(ROOT, '.cache/keepalive-client')
+export const ETCD_GO = join(ROOT, '.cache/keepalive-client')
 const CONTINUOUS_CALLS = ['Watch', 'Watch with hasleader', 'KeepAlive', 'Put', 'Get']
 const BLOCKER = 'go/lock/0'
 
@@ -20,14 +20,14 @@ interface GoEvent {
 }
 
 export function buildEtcdGo(): void {
-  execFileSync('go', ['build', '-buildvcs=false', '-o', PROGRAM], { cwd: SOURCE, stdio: 'inherit' })
+  execFileSync('go', ['build', '-buildvcs=false', '-o', ETCD_GO], { cwd: SOURCE, stdio: 'inherit' })
 }
 
 /** Its calls may fail. The figure for `Put` and `Get` is how long some of them do. */
 export async function startEtcdGo(scene: Scene, via: Via, probes: Probes): Promise<void> {
   await scene.put(BLOCKER, Buffer.alloc(0))
   // It exits when its input closes with this process.
-  const child = spawn(PROGRAM, scene.endpoints(via), { stdio: ['pipe', 'pipe', 'inherit'] })
+  const child = spawn(ETCD_GO, scene.endpoints(via), { stdio: ['pipe', 'pipe', 'inherit'] })
   const continuous = new Map(CONTINUOUS_CALLS.map((call) => [call, probes.add(call)]))
   const seen = new Set<string>()
   const locked = new Promise<void>((resolve) => {

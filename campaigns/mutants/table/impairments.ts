@@ -110,4 +110,40 @@ export const IMPAIRMENTS: readonly Mutant[] = [
     ],
     caughtBy: tests('replica/lifecycle/staleness'),
   },
+  {
+    name: 'stale-node-keeps-connections',
+    mistake: 'A stale node fails calls, but never closes their connection',
+    edits: [
+      {
+        file: 'src/requests/dismissals.ts',
+        find: "if (state === 'current' || ageMs < lifetimeMs)",
+        replace: "if (state !== 'isolated' || ageMs < lifetimeMs)",
+      },
+    ],
+    caughtBy: swarm('impaired-minority'),
+  },
+  {
+    name: 'cut-off-node-keeps-connections',
+    mistake: 'A node without a leader does not notice whose calls it fails',
+    edits: [{ file: 'src/requests/router.ts', find: 'request.caller.account?.markUnserved()', replace: '' }],
+    caughtBy: swarm('impaired-minority'),
+  },
+  {
+    name: 'slow-node-counts-as-current',
+    mistake: 'A node that has caught up compares only its log with the leader',
+    edits: [
+      {
+        file: 'src/replica/lifecycle/readiness.ts',
+        find: 'isComparable ? applied.index : applicable',
+        replace: 'isComparable ? applicable : applicable',
+      },
+    ],
+    caughtBy: swarm('impaired-minority'),
+  },
+  {
+    name: 'equal-stalls-count-as-faults',
+    mistake: "Followers ignore the leader's recent waits",
+    edits: [{ file: 'src/replica/driver.ts', find: 'message.recentWaitMs ?? 0', replace: '0' }],
+    caughtBy: tests('replica/lifecycle/staleness'),
+  },
 ]
