@@ -57,7 +57,8 @@ function setUp(budgetBytes = 2 * 2 ** 20) {
   const node = {
     clock,
     store,
-    isCurrent: true,
+    mayReadLocally: () => true,
+    whenReplayed: async () => {},
     budget: new ResponseBudget(clock, new NodeBacklog(budgetBytes)),
     deps: { maxRequestBytes: 2 ** 20, maxTxnOps: 128 },
     replica: {

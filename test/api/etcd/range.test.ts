@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { kvMethods } from '../../../src/api/etcd/kv/kv.ts'
 import { handleRange, readEntireRange, streamRange } from '../../../src/api/etcd/kv/range.ts'
 import { type RangeRequest, methodsOf, loadEtcdProtos } from '../../../src/api/etcd/messages.ts'
-import type { EtcdNode } from '../../../src/api/etcd/node.ts'
+import { EtcdNode } from '../../../src/api/etcd/node.ts'
 import { ReadJob } from '../../../src/api/etcd/read-job.ts'
 import type { LocalRead } from '../../../src/replica/pending.ts'
 import { EncodedEntries, encodedRead } from '../../../src/wire/keys/reads.ts'
@@ -22,7 +22,7 @@ function nodeWith(keys: readonly string[], value = new Uint8Array(0)): EtcdNode 
   const bytes = rangeResponse.encode({ revision: 2, entries, rest: undefined })
   const node = {
     asked: 0,
-    isCurrent: true,
+    mayReadLocally: () => true,
     checkReadable: async () => {},
     deps: { maxRequestBytes: 2 ** 20, maxTxnOps: 128 },
     // Not all nodes support etcd's rules, so older revisions are read before the transaction.
@@ -51,10 +51,11 @@ describe("ranges of etcd's API", () => {
 
   it("at older revisions report the cluster's revision, even on a node that lags", async () => {
     const headers: number[] = []
-    const node = {
+    const node: EtcdNode = {
       revision: 5,
       compactRevision: 0,
-      isCurrent: true,
+      mayReadLocally: () => true,
+      clusterRevision: (key: Uint8Array) => EtcdNode.prototype.clusterRevision.call(node, key, {}),
       clock: new ManualClock(),
       budget: { release() {} },
       replica: { machine: { revision: 5 }, scheduler: new Scheduler(new ManualClock()) },
