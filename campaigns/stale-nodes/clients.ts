@@ -71,7 +71,7 @@ async function startEtcd3(assignment: Assignment): Promise<void> {
   const client = new Etcd3({
     hosts: [...assignment.endpoints],
     // Otherwise all channels of this process to one address would share a connection.
-    grpcOptions: { 'grpc.use_local_subchannel_pool': 1 } as object,
+    grpcOptions: { 'grpc.use_local_subchannel_pool': 1 },
     defaultCallOptions: ({ isStream }) => (isStream ? {} : { deadline: Date.now() + TIMEOUTS_MS.etcd3 }),
   })
   await client

@@ -55,6 +55,7 @@ describe("ranges of etcd's API", () => {
       revision: 5,
       compactRevision: 0,
       mayReadLocally: () => true,
+      whenReplayed: async () => {},
       clusterRevision: (key: Uint8Array) => EtcdNode.prototype.clusterRevision.call(node, key, {}),
       clock: new ManualClock(),
       budget: { release() {} },
