@@ -20,7 +20,7 @@ export interface RouterDeps extends ForwarderDeps, OutcomeTrackerDeps, ResenderD
   readonly replica: ForwarderDeps['replica'] &
     OutcomeTrackerDeps['replica'] &
     ResenderDeps['replica'] &
-    Pick<Replica, 'machine' | 'wallClock' | 'store'>
+    Pick<Replica, 'machine' | 'staleness' | 'wallClock' | 'store'>
   readonly channels: ForwarderDeps['channels'] & OutcomeTrackerDeps['channels']
   readonly callers: Pick<Callers, 'userOf' | 'hasToken'>
   readonly observer: RequestListener
@@ -143,7 +143,8 @@ export class Router implements Completion {
     const leader = isRemote && mayForward(request) ? replica.leaderHint() : undefined
     if (leader === undefined) return request.method.execute(request, this.#node)
     // This node would not see the write applied, and could only report an unknown outcome.
-    if (replica.isStale && request.caller.isNode !== true) return this.#finish(request, STALE_NODE)
+    if (replica.isStale && replica.staleness !== 'recovering' && request.caller.isNode !== true)
+      return this.#finish(request, STALE_NODE)
     this.#forward(request, leader)
   }
 

@@ -33,7 +33,7 @@ type Store = (typeof STORES)[number]
  * - `isolated`: it has been leaderless for longer than a client would wait for an outage to end.
  * - `stalled`: its disk hangs.
  * - `behind`: it gets or applies entries much later than the leader.
- * - `recovering`: it has caught up, but that did not last the previous time.
+ * - `recovering`: it has caught up, but that did not last the previous time. It serves the clients that stay.
  */
 export type StalenessState = 'current' | 'leaderless' | 'isolated' | 'stalled' | 'behind' | 'recovering'
 

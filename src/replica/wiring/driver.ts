@@ -28,7 +28,7 @@ const WATCHES_TO_END: Readonly<Record<StalenessState, WatchesToEnd>> = Object.fr
   stalled: 'complete',
   // The history of a slow node keeps growing, and a watch may never reach its end.
   behind: 'all',
-  recovering: 'complete',
+  recovering: 'none',
 })
 
 /** Everything that a driver and its subscribers are built from. */

@@ -177,6 +177,16 @@ describe('a stale node', () => {
     }
   })
 
+  it('is not ready while it recovers, but serves the clients that stay', async (t) => {
+    await using pair = await Pair.start(t)
+    const watch = post(pair.address, '/watch', WATCH)
+    await pair.become('recovering')
+    assert.equal((await fetch(`http://${pair.address}/readyz`)).status, 503)
+    const put = post(pair.address, '/kv/put', { key: KEY, value: btoa('value') })
+    assert.deepEqual(await put.ended, { status: 200, isComplete: true })
+    await until('the change', () => watch.text.includes(btoa('value')))
+  })
+
   it('breaks off a JSON watch over HTTP/2, after the error', async (t) => {
     await using pair = await Pair.start(t)
     const session = connect(`http://${pair.address}`)

@@ -66,6 +66,7 @@ export function hostOf(
     wallClock: new ClockWitness(clock),
     isLagging: deps.isLagging ?? false,
     isStale: false,
+    staleness: 'current' as const,
     isStopping: deps.isStopping ?? false,
     events: deps.events ?? new ReplicaEvents(),
     isConnectedTo: deps.isConnectedTo ?? (() => true),
