@@ -22,6 +22,8 @@ const [TICK] = TICK_KEYS
 export const PATRONI_VERSIONS = Object.freeze({ 'patroni-3': '3.0.2', 'patroni-4': '4.1.5' })
 
 const LEASE_SECONDS = 20
+/** The library gives up a lock well before its lease can expire. */
+const LOCK_TTL_MS = 30_000
 const PAUSE_MS = 500
 
 const LEASE = methodsOf('etcd/rpc.proto', 'etcdserverpb.Lease', String)
@@ -60,7 +62,7 @@ function repeat(attempt: () => Promise<unknown>, pauseMs = PAUSE_MS): void {
 
 async function startLibrary(assignment: Assignment): Promise<void> {
   const client = new BalsaClient({ endpoints: [...assignment.endpoints], timeoutMs: TIMEOUTS_MS.library })
-  const lock = await client.lock(`lock/${assignment.name}`, { ttlMs: LEASE_SECONDS * 1000 })
+  const lock = await client.lock(`lock/${assignment.name}`, { ttlMs: LOCK_TTL_MS })
   lock.signal.addEventListener('abort', () => assignment.lostLease())
   const mirror = await client.mirror({ key: TICK })
   setInterval(() => assignment.saw(Number(mirror.get(TICK)!.text())), 100)

@@ -29,7 +29,8 @@ const BOUND_MS = 15_000
 /** Elections and the clients' own pauses vary by this much between runs. */
 const NOISE_MS = 4000
 
-const MAX_CONNECTIONS_PER_SECOND = 2
+/** The library redials by itself at nearly this rate while there is no leader. */
+const MAX_CONNECTIONS_PER_SECOND = 3
 
 export interface Row {
   readonly system: System
@@ -69,7 +70,12 @@ function brokenBounds(cell: Cell): string[] {
 }
 
 function regressions(cell: Cell, earlier: Cell): string[] {
-  const slower = waitsOf(cell).filter(([call, ms]) => ms > earlier.waitsMs[call] + NOISE_MS)
+  // These pick a node at random, so their watches may never meet the impaired one.
+  const isByChance = cell.entrance === 'all' && ['library', 'etcd3', 'grpc-js'].includes(cell.client)
+  const compared = waitsOf(cell).filter(
+    ([call]) => call === 'write' || !isByChance || cell.fault === 'no-majority',
+  )
+  const slower = compared.filter(([call, ms]) => ms > earlier.waitsMs[call] + NOISE_MS)
   return [
     ...slower.map(
       ([call, ms]) =>

@@ -1,5 +1,6 @@
 import { type Clock, waitAtMost } from '../common/clock.ts'
 import type { NodeConfig } from '../config/config.ts'
+import { majorityOf } from '../raft/voting/quorum.ts'
 import type { LoadedReplica } from '../replica/loading.ts'
 import { Replica } from '../replica/replica.ts'
 import type { ReplicaDeps } from '../replica/wiring/parts.ts'
@@ -158,6 +159,7 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
     conditions,
     refreshConditions: repairLogin && (() => repairLogin.refresh()),
   })
+  wireDismissals(loaded, core, env)
   const health = new NodeHealth(() => replica.view(), env.clock)
   const { events } = replica
   for (const topic of [events.readiness, events.status, events.cluster]) topic.observe(() => health.changed())
@@ -241,6 +243,19 @@ function wireReplica(config: NodeConfig, loaded: LoadedReplica, env: Environment
   return { channels, replica, transport }
 }
 
+function wireDismissals(
+  { members }: LoadedReplica,
+  { replica, transport }: ConnectedReplica,
+  { accounts, clock }: Environment,
+): void {
+  const isOutage = (): boolean => {
+    const { voters } = members.configuration
+    const mayBeUp = voters.filter((id) => id !== members.self && !transport.isDown(id))
+    return mayBeUp.length < majorityOf(voters.length)
+  }
+  dismissClientsWhileStale({ accounts, clock, isOutage, replica })
+}
+
 function wireExternalTokens(
   { directory, members }: LoadedReplica,
   { channels, replica }: ConnectedReplica,
@@ -309,6 +324,5 @@ function wireRequests(
     electionMs,
     onError,
   })
-  dismissClientsWhileStale({ accounts: env.accounts, clock, replica })
   return { admission, budget, callers, externalTokens, guards, observer, router }
 }

@@ -304,6 +304,8 @@ export class PeerStream implements IncomingListener {
   #id: NodeId | undefined
   #peer: Peer | undefined
   #isIdentified = false
+  /** True if nothing listens at the dialed address. */
+  isPortClosed = false
 
   constructor(streams: PeerStreams, expected: ExpectedPeer, open: OpenStream) {
     const { clock, handler, handshakeMs, self } = streams.options
@@ -400,6 +402,7 @@ export class PeerStream implements IncomingListener {
 
   /** The other side or the network ended the stream. */
   closed(streamStatus: StreamStatus | undefined): void {
+    this.isPortClosed = streamStatus?.diagnosis === 'CONNECTION_REFUSED'
     if (this.#expected.role === 'acceptor') this.#onBroken(streamStatus?.details ?? 'the stream ended')
     else {
       const name = `${this.#expected.id} at ${this.#expected.address}`

@@ -67,6 +67,7 @@ export class StreamTransport implements Transport {
   readonly #addresses: AddressBook
   /** After a refusal in either direction, when the peer may get the next knock. */
   readonly #knockAt = new Map<NodeId, number>()
+  readonly #down = new Set<NodeId>()
   #peers: PeerStreams | undefined
   #snapshots: SnapshotStreams | undefined
   #upkeepTimer: Timer | undefined
@@ -119,6 +120,7 @@ export class StreamTransport implements Transport {
           if (splitAddress(address).port === splitAddress(dialed!).port) hints?.verify(address, remoteIp)
       },
       verified: ({ dialed, remoteIp }, id, address) => {
+        this.#down.delete(id)
         if (address !== undefined) this.#addresses.recordVerified(id, address)
         if (dialed !== undefined) return
         this.#suggest(id, remoteIp)
@@ -127,7 +129,9 @@ export class StreamTransport implements Transport {
       },
       ended: (stream, id, { refused, opened }) => {
         if (id === undefined) return
-        const { dialed, remoteIp, isIdentified } = stream
+        const { dialed, remoteIp, isIdentified, isPortClosed } = stream
+        if (isPortClosed && !this.#peers!.isOpen(id)) this.#down.add(id)
+        else this.#down.delete(id)
         if (!opened && dialed !== undefined) this.#addresses.recordFailure(id)
         if (dialed !== undefined && remoteIp !== undefined && !isIdentified)
           this.#reject(id, dialed, remoteIp)
@@ -212,6 +216,11 @@ export class StreamTransport implements Transport {
     })
     this.#dialers.set(id, dialer)
     dialer.dial()
+  }
+
+  /** True if a peer's machine has refused the last connection. A peer that is merely out of reach is not known to be down. */
+  isDown(id: NodeId): boolean {
+    return this.#down.has(id)
   }
 
   /** The size of the messages that have not left this process yet. */

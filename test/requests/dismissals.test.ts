@@ -18,6 +18,9 @@ class Node {
   /** When each client was dismissed. */
   readonly dismissals = new Map<string, number[]>()
 
+  isMajorityDown = false
+  readonly isOutage = (): boolean => this.isMajorityDown
+
   constructor() {
     dismissClientsWhileStale(this)
   }
@@ -78,6 +81,22 @@ describe('a stale node', () => {
     const gaps = times.slice(1).map((at, i) => at - times[i]!)
     assert.deepEqual([gaps[0], gaps.at(-1)], [3000, 10_000])
     assert.deepEqual([Math.min(...gaps), Math.max(...gaps)], [3000, 10_000])
+  })
+
+  it('keeps its clients in a known outage and the election after it, unless it is isolated', async () => {
+    for (const end of ['election', 'isolation']) {
+      const node = new Node()
+      node.connect('writer', false)
+      node.isMajorityDown = true
+      node.become('leaderless')
+      await node.clock.advance(60_000)
+      node.isMajorityDown = end === 'isolation'
+      await node.clock.advance(4000)
+      assert.equal(node.dismissals.size, 0)
+      if (end === 'isolation') node.become('isolated')
+      await node.clock.advance(1500)
+      assert.equal(node.dismissals.size, 1)
+    }
   })
 
   it('spreads the dismissals of many clients over time', async () => {

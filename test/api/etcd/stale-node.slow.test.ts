@@ -13,6 +13,7 @@ import {
 } from '../../../src/replica/lifecycle/staleness.ts'
 import { Replica } from '../../../src/replica/replica.ts'
 import { Checkpointer } from '../../../src/replica/state/checkpointer.ts'
+import { http2Request } from '../../support/http2-requests.ts'
 import { allFeatures, type LiveNode, peersOf, startMember } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
@@ -159,6 +160,7 @@ describe('a stale node', () => {
       lock: post(pair.address, '/lock/lock', lock),
       curl: post(pair.address, '/lock/lock', lock, { 'user-agent': 'curl/8.5.0' }),
       campaign: post(pair.address, '/election/campaign', lock, { 'user-agent': 'curl/8.5.0' }),
+      patroni: post(pair.address, '/watch', WATCH, { 'user-agent': 'Patroni/4.1.0' }),
       hasLeader: post(pair.address, '/watch', WATCH, { 'grpc-metadata-hasleader': 'true' }),
     }
     await until('the waiters', async () => (await pair.client.count({ prefix: 'lock/' })) === 4)
@@ -167,7 +169,7 @@ describe('a stale node', () => {
     await sleep(2500)
     assert.deepEqual(
       Object.entries(calls).flatMap(([name, { isOver }]) => (isOver ? name : [])),
-      ['hasLeader'],
+      ['patroni', 'hasLeader'],
     )
     await pair.become('isolated')
     for (const [name, call] of Object.entries(calls)) {
@@ -185,6 +187,21 @@ describe('a stale node', () => {
     const put = post(pair.address, '/kv/put', { key: KEY, value: btoa('value') })
     assert.deepEqual(await put.ended, { status: 200, isComplete: true })
     await until('the change', () => watch.text.includes(btoa('value')))
+  })
+
+  it('keeps its connections while it knows that the majority is down', async (t) => {
+    await using pair = await Pair.start(t)
+    const session = connect(`http://${pair.address}`)
+    const goAway = t.mock.fn()
+    session.on('goaway', goAway)
+    await pair.leader.kill()
+    await pair.become('leaderless')
+    const headers = { ':method': 'POST', ':path': '/v3/kv/put', hasleader: 'true' }
+    for (const endAt = Date.now() + 5000; Date.now() < endAt; await sleep(200))
+      await http2Request(session, headers, JSON.stringify({ key: KEY }))
+    assert.equal(goAway.mock.callCount(), 0)
+    await Promise.all([once(session, 'goaway'), pair.become('isolated')])
+    session.destroy()
   })
 
   it('breaks off a JSON watch over HTTP/2, after the error', async (t) => {

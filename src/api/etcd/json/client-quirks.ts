@@ -5,8 +5,6 @@ import { status } from '../../../rpc/status.ts'
 /** Before 4.0.6, Patroni repeats a call that got status 503 at the same node, and leaves only a broken connection. */
 const OLD_PATRONI = /^Patroni\/(?:[0-3]\.|4\.0\.[0-5]\b)/
 
-const PATRONI = /^Patroni\//
-
 /** Without `--fail`, curl exits with 0 after any complete response. */
 const CURL = /^curl\//
 
@@ -28,11 +26,12 @@ export function mustCutOff(
 }
 
 /**
- * True if a serializable read at a stale node must go to the leader. Patroni has no other reads, and a replica may not
- * write for hours. It would keep renewing its lease through this node, and never see that its primary has died.
+ * Patroni acts on the state that it has listed and watched, and repeats both after a failure. Its reads are all
+ * serializable, and a replica may not write for hours. So with a frozen view it would keep renewing its lease, and never
+ * see that its primary has died.
  */
 export function needsCurrentReads({ headers }: PlainRequest): boolean {
-  return PATRONI.test(headers['user-agent'] ?? '')
+  return headers['user-agent']?.startsWith('Patroni/') === true
 }
 
 /** Breaks a response, once `text` and everything before it have been sent. */

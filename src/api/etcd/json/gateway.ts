@@ -247,7 +247,7 @@ function callerOf(request: PlainRequest, response: PlainResponse): Caller {
     authorization: authorizationIn(headersOf(request)),
     needsLeader: needsLeader(headersOf(request)),
     needsCurrentReads: needsCurrentReads(request),
-    outlastsOutage: !needsLeader(headersOf(request)),
+    outlastsOutage: !needsLeader(headersOf(request)) && !needsCurrentReads(request),
     trace: traceIn(headersOf(request)),
     traceHeaders: headersOf(request),
     get cancelled() {
