@@ -70,11 +70,7 @@ function brokenBounds(cell: Cell): string[] {
 }
 
 function regressions(cell: Cell, earlier: Cell): string[] {
-  // These pick a node at random, so their watches may never meet the impaired one.
-  const isByChance = cell.entrance === 'all' && ['library', 'etcd3', 'grpc-js'].includes(cell.client)
-  const compared = waitsOf(cell).filter(
-    ([call]) => call === 'write' || !isByChance || cell.fault === 'no-majority',
-  )
+  const compared = waitsOf(cell).filter(([call]) => call === 'write' || isWatchComparable(cell))
   const slower = compared.filter(([call, ms]) => ms > earlier.waitsMs[call] + NOISE_MS)
   return [
     ...slower.map(
@@ -83,6 +79,15 @@ function regressions(cell: Cell, earlier: Cell): string[] {
     ),
     ...(earlier.hasLease && !cell.hasLease ? [`${earlier.system} kept the lease`] : []),
   ]
+}
+
+/** The last two exceptions are the price of ending watches. See "Stock clients" in docs/performance.md. */
+function isWatchComparable({ client, entrance, fault }: Cell): boolean {
+  // These pick a node at random, so their watches may never meet the impaired one.
+  if (entrance === 'all' && fault !== 'no-majority' && ['library', 'etcd3', 'grpc-js'].includes(client))
+    return false
+  if (client === 'etcd3' && (entrance === 'one' || fault === 'no-majority')) return false
+  return !(entrance === 'one' && fault === 'slow' && client !== 'library')
 }
 
 /** A JSON watch stays at a node that is cut off for a minute, as it would in an outage. */

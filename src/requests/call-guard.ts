@@ -249,12 +249,7 @@ export class CallGuards {
     const { replica, scheduler } = deps
     this.deps = deps
     this.#accessControl = replica.accessControl
-    this.#sweep = new Task(
-      scheduler,
-      () => Priority.Response,
-      () => this.#checkAll(),
-      replica.events.onError,
-    )
+    this.#sweep = new Task(scheduler, Priority.Response, () => this.#checkAll(), replica.events.onError)
   }
 
   /**

@@ -12,19 +12,14 @@ export type Steps = Generator<true | typeof NEXT_TURN | void, void, void>
 /** Runs a job in short turns, and never concurrently with itself. */
 export class Task {
   readonly #scheduler: Scheduler
-  readonly #priority: () => Priority
+  readonly #priority: Priority
   readonly #job: () => Steps
   readonly #onError: (error: unknown) => void
   #steps: Steps | undefined
   #shouldRerun = false
 
   /** @param onError called if the job throws. The next run starts the job anew. */
-  constructor(
-    scheduler: Scheduler,
-    priority: () => Priority,
-    job: () => Steps,
-    onError: (error: unknown) => void,
-  ) {
+  constructor(scheduler: Scheduler, priority: Priority, job: () => Steps, onError: (error: unknown) => void) {
     this.#scheduler = scheduler
     this.#priority = priority
     this.#job = job
@@ -47,7 +42,7 @@ export class Task {
   }
 
   #continueLater(): void {
-    this.#scheduler.later(this.#priority(), this, this.#turn)
+    this.#scheduler.later(this.#priority, this, this.#turn)
   }
 
   #start(): boolean {
@@ -68,7 +63,7 @@ export class Task {
         }
         if (value === NEXT_TURN) return this.#continueLater()
         const mustCheck = value === true || count % STEPS_PER_CHECK === 0
-        if (mustCheck && !this.#scheduler.spend(this.#priority(), startedAt)) return this.#continueLater()
+        if (mustCheck && !this.#scheduler.spend(this.#priority, startedAt)) return this.#continueLater()
       }
     } catch (error) {
       this.#steps = undefined

@@ -168,14 +168,11 @@ export class Watches {
     this.#quota = new WatchQuota(deps.maxWatches ?? Infinity)
     this.#budget = new WatchBudget(deps.clock, deps.maxBytes ?? Infinity, (watcher) => this.#drained(watcher))
     this.#accessControl = deps.state.machine.accessControl
-    const task = (job: () => Steps, priority = (): Priority => Priority.Response): Task =>
+    const task = (job: () => Steps, priority: Priority = Priority.Response): Task =>
       new Task(deps.scheduler, priority, job, (error) => this.#recover(error))
-    // A watch that a slow node has ended may have no other node. It must be able to regain its place.
-    const catchUpPriority = (): Priority =>
-      deps.watchesToEnd() === 'all' ? Priority.Response : Priority.Background
     this.#tasks = {
       live: task(() => this.#deliverLive()),
-      catchUp: task(() => this.#catchUp(), catchUpPriority),
+      catchUp: task(() => this.#catchUp(), Priority.Background),
       move: task(() => this.#move()),
       access: task(() => this.#recheckAccess()),
       progress: task(() => this.#sendProgress()),

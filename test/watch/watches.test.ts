@@ -459,16 +459,14 @@ describe('watches', () => {
     it(`${toEnd === 'all' ? 'end' : 'keep'} a watch that trails if ${toEnd} must end`, async (t) => {
       const setting = await Fixture.create()
       setting.put('a', '1')
-      // The first task assigns the watch to a pass. The second would read the history, but never gets a turn.
-      const later = t.mock.method(setting.scheduler, 'later')
-      later.mock.mockImplementationOnce(() => {}, 1)
+      // Applying leaves no time for reading the history.
+      const later = setting.scheduler.later.bind(setting.scheduler)
+      t.mock.method(setting.scheduler, 'later', (...args: Parameters<typeof later>) => {
+        if (args[0] !== Priority.Background) later(...args)
+      })
       setting.toEnd = toEnd
       setting.watch({ from: 'a', to: 'b', revision: 2 })
       await setting.clock.advance(0)
-      assert.equal(
-        later.mock.calls[1]!.arguments[0],
-        toEnd === 'all' ? Priority.Response : Priority.Background,
-      )
       assert.equal(setting.watches.size, 1)
       setting.watches.becameStale()
       await setting.clock.advance(0)
