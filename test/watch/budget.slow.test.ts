@@ -75,7 +75,11 @@ async function setUp(maxResponseBytes = Infinity) {
     watchesToEnd: () => 'none',
     failed: (error) => assert.fail(String(error)),
   })
-  const node = { replica: { watches }, budget: { maxResponseBytes }, writeHeader() {} } as unknown as EtcdNode
+  const node = {
+    replica: { watches, machine: state.machine },
+    budget: { maxResponseBytes },
+    writeHeader() {},
+  } as unknown as EtcdNode
   async function apply(change: () => void): Promise<void> {
     await clock.settle()
     change()

@@ -21,6 +21,7 @@ import { byGrpc, byJson } from './support/etcd-client.ts'
 import { Watching } from './support/watching.ts'
 
 const KEY = btoa('key')
+const CURL = { 'user-agent': 'curl/8.5.0' }
 const WATCH = { create_request: { key: KEY } }
 
 /** A leader and a follower that does not vote, whose staleness and applying the test controls. */
@@ -150,16 +151,17 @@ describe('a stale node', () => {
     }
   })
 
-  it('keeps JSON watches and locks through an outage, and breaks them off once it is isolated', async (t) => {
+  it('keeps JSON watches and locks through an outage, and ends them once it is isolated', async (t) => {
     await using pair = await Pair.start(t)
     await pair.client.lock('lock', { ttlMs: 60_000 })
     const lock = { name: btoa('lock') }
     const calls = {
       watch: post(pair.address, '/watch', WATCH),
-      observe: post(pair.address, '/election/observe', lock),
+      curlWatch: post(pair.address, '/watch', WATCH, CURL),
+      curlObserve: post(pair.address, '/election/observe', lock, CURL),
       lock: post(pair.address, '/lock/lock', lock),
-      curl: post(pair.address, '/lock/lock', lock, { 'user-agent': 'curl/8.5.0' }),
-      campaign: post(pair.address, '/election/campaign', lock, { 'user-agent': 'curl/8.5.0' }),
+      curlLock: post(pair.address, '/lock/lock', lock, CURL),
+      curlCampaign: post(pair.address, '/election/campaign', lock, CURL),
       patroni: post(pair.address, '/watch', WATCH, { 'user-agent': 'Patroni/4.1.0' }),
       hasLeader: post(pair.address, '/watch', WATCH, { 'grpc-metadata-hasleader': 'true' }),
     }
@@ -173,8 +175,8 @@ describe('a stale node', () => {
     )
     await pair.become('isolated')
     for (const [name, call] of Object.entries(calls)) {
-      const status = ['lock', 'curl', 'campaign'].includes(name) ? 503 : 200
-      assert.deepEqual(await call.ended, { status, isComplete: name === 'lock' }, name)
+      const status = /lock|campaign/i.test(name) ? 503 : 200
+      assert.deepEqual(await call.ended, { status, isComplete: !name.startsWith('curl') }, name)
       assert.match(call.text, /"code":14/, name)
     }
   })
@@ -204,10 +206,12 @@ describe('a stale node', () => {
     session.destroy()
   })
 
-  it('breaks off a JSON watch over HTTP/2, after the error', async (t) => {
+  it('breaks off a watch by curl over HTTP/2, after the error', async (t) => {
     await using pair = await Pair.start(t)
     const session = connect(`http://${pair.address}`)
-    const stream = session.request({ ':method': 'POST', ':path': '/v3/watch' }).end(JSON.stringify(WATCH))
+    const stream = session
+      .request({ ':method': 'POST', ':path': '/v3/watch', ...CURL })
+      .end(JSON.stringify(WATCH))
     let text = ''
     await once(
       stream.on('data', (chunk) => (text += String(chunk))),

@@ -11,18 +11,11 @@ const CURL = /^curl\//
 /** The calls after which a script would go on as if it held a lock, or had seen all changes. */
 const WAITING_CALL = /\/(?:watch|lock\/lock|election\/(?:campaign|observe))(?:\?|$)/
 
-/**
- * True if the response to a call that this node cannot serve must be left incomplete, after the error has been sent.
- * That includes every response that has begun with status 200.
- */
-export function mustCutOff(
-  { headers, url = '' }: PlainRequest,
-  response: PlainResponse,
-  code: number,
-): boolean {
+/** True if the response to a call that this node cannot serve must be left incomplete, after the error has been sent. */
+export function mustCutOff({ headers, url = '' }: PlainRequest, code: number): boolean {
   if (code !== status.UNAVAILABLE) return false
   const client = headers['user-agent'] ?? ''
-  return response.headersSent || OLD_PATRONI.test(client) || (CURL.test(client) && WAITING_CALL.test(url))
+  return OLD_PATRONI.test(client) || (CURL.test(client) && WAITING_CALL.test(url))
 }
 
 /**

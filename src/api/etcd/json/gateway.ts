@@ -143,7 +143,7 @@ export function jsonGateway(
       const local = new LocalCall(method.path, requests[0]!, caller, {
         respond: (message) => respond(response, responseType, message, caller),
         respondInSlices: (length) => respondInSlices(response, responseType, length, caller),
-        fail: (failure) => sendError(response, failure, mustCutOff(request, response, failure.code)),
+        fail: (failure) => sendError(response, failure, mustCutOff(request, failure.code)),
         onError,
       })
       services.unary.get(method.path)!(local)
@@ -388,14 +388,13 @@ class JsonStream extends CountedCall implements EtcdStream {
     const { code, details } = finalStatus
     this.reportIfUnexpected(finalStatus)
     this.reportEnd(code)
-    const isCutOff = mustCutOff(this.#request, this.#response, code)
     this.#writeHead(code === status.OK ? 200 : (HTTP_STATUS[code] ?? 500))
     if (code !== status.OK)
       this.#body.addAsSingleChunk(
         () => [`${JSON.stringify({ error: { code, message: details } })}\n`].values(),
         0,
       )
-    this.#body.end(!isCutOff)
+    this.#body.end(!mustCutOff(this.#request, code))
   }
 
   abort(): void {
