@@ -29,7 +29,7 @@ interface ReadinessDeps extends LifecycleDeps {
   readonly events: ReplicaEvents
   readonly staleness: Staleness
   /** See `WaitSample`. */
-  readonly writingMs: () => number
+  readonly writingMs: () => readonly number[]
 }
 
 type ReadinessSettings = Pick<NodeConfig, 'electionMs' | 'join' | 'joinAs' | 'selfRepair'>

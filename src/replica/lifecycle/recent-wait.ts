@@ -9,7 +9,7 @@ const HALF_LIFE_MS = 30_000
 /** Shorter waits excuse nothing, and need not be reported. In milliseconds. */
 const MIN_WAIT_MS = 1000
 
-/** A write that has taken longer may hang for good, and must not excuse other nodes forever. In milliseconds. */
+/** A write that took longer was hung rather than slow, and must not excuse other nodes for minutes. In milliseconds. */
 const MAX_WRITE_MS = 10_000
 
 /** A longer interval between samples was a pause of this process. In milliseconds. */
@@ -17,8 +17,8 @@ const MAX_INTERVAL_MS = 2000
 
 export interface WaitSample {
   readonly now: number
-  /** The age of the oldest write to the disk that is in progress, in milliseconds. */
-  readonly writingMs: number
+  /** For each store, the age of the write in progress, in milliseconds. */
+  readonly writingMs: readonly number[]
   /** The last entry that this node could apply. */
   readonly applicable: LogIndex
   readonly applied: LogIndex
@@ -31,6 +31,7 @@ export interface WaitSample {
 export class RecentWait {
   #peakMs = 0
   #sampledAt: number | undefined
+  #writingMs: readonly number[] = []
   /** The entry that is being timed. */
   #awaited = { index: 0, forMs: 0 }
 
@@ -44,13 +45,17 @@ export class RecentWait {
     this.#sampledAt = now
     if (applied >= this.#awaited.index) this.#awaited = { index: applicable, forMs: 0 }
     else this.#awaited.forMs += Math.min(elapsedMs, MAX_INTERVAL_MS)
+    // A write counts only once it has ended. One that hangs for good says nothing about the load.
+    const writtenMs = Math.max(0, ...this.#writingMs.filter((ms, store) => writingMs[store]! < ms))
+    this.#writingMs = writingMs
     const fadedMs = this.#peakMs * 0.5 ** (elapsedMs / HALF_LIFE_MS)
-    this.#peakMs = Math.max(fadedMs, this.#awaited.forMs, Math.min(writingMs, MAX_WRITE_MS))
+    this.#peakMs = Math.max(fadedMs, this.#awaited.forMs, Math.min(writtenMs, MAX_WRITE_MS))
   }
 
   /** Forgets waits that were this node's own fault. */
   reset(): void {
     this.#peakMs = 0
+    this.#writingMs = []
     this.#awaited = { index: 0, forMs: 0 }
   }
 }

@@ -345,7 +345,7 @@ function lifecycleParts(
     stateBlockedMs: () => checkpointer.blockedMs,
     readingMs: (store) => driver.readingMs(store),
   })
-  const writingMs = (): number => Math.max(logWrites.runningMs, checkpointer.waitingMs)
+  const writingMs = (): number[] => [logWrites.runningMs, checkpointer.waitingMs]
   const readiness = new Readiness(config, { ...shared, events, peers, staleness, writingMs })
   const departure = new Departure(config, { ...shared, followers, logger })
   const priority = new LeaderPriority(config, {

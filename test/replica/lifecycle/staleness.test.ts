@@ -135,6 +135,19 @@ describe('a slow node', () => {
       assert.deepEqual(writeFor(cluster, 1000), [])
     }))
 
+  it("is found as quickly as usual while the leader's checkpoint hangs unnoticed", () =>
+    SimulatedCluster.run(
+      3,
+      () => ({ checkpointIntervalMs: 500 }),
+      (cluster) => {
+        const id = cluster.followers[0]!
+        cluster.hangDisk(cluster.leader, 'state')
+        writeFor(cluster, 15_000)
+        cluster.hangDisk(id, 'log')
+        assert.deepEqual(writeFor(cluster, 5000), [id])
+      },
+    ))
+
   it('is found as quickly as usual, two minutes after all nodes were slow', () =>
     SimulatedCluster.run(3, SETTINGS, (cluster) => {
       for (const id of cluster.ids) cluster.setSyncMs(id, 10_000)
