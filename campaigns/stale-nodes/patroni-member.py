@@ -41,7 +41,7 @@ def main():
             if dcs.touch_member({"xlog_location": time.time_ns()}):
                 report("Put")
         except Exception as error:  # noqa: BLE001 (Patroni's loop survives every error too.)
-            logging.debug("the round failed: %r", error)
+            logging.getLogger(__name__).debug("the round failed: %r", error)
         if dcs._lease != lease:
             report("lease lost")
         time.sleep(LOOP_SECONDS)
