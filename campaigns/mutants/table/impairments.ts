@@ -117,7 +117,7 @@ export const IMPAIRMENTS: readonly Mutant[] = [
       {
         file: 'src/requests/dismissals.ts',
         find: "if (state === 'current' || ageMs < lifetimeMs)",
-        replace: "if (state !== 'isolated' || ageMs < lifetimeMs)",
+        replace: "if (state === 'current' || ageMs < lifetimeMs * Infinity)",
       },
     ],
     caughtBy: swarm('impaired-minority'),

@@ -287,6 +287,14 @@ describe('no node is stale', () => {
       assert.deepEqual(writeFor(cluster, 30_000), [])
     }))
 
+  it('if all state stores hang under a leader of 0.5.0, which only says that it is behind', (t) =>
+    SimulatedCluster.run(3, SETTINGS, (cluster) => {
+      t.mock.getter(RecentWait.prototype, 'ms', () => 0)
+      t.mock.method(Peers.prototype, 'has', (_id: string, feature: string) => feature !== RECENT_WAIT_FEATURE)
+      for (const id of cluster.ids) cluster.hangDisk(id, 'state')
+      assert.deepEqual(writeFor(cluster, 20_000), [])
+    }))
+
   it('during an election, or after its own pause', () =>
     SimulatedCluster.run(3, SETTINGS, (cluster) => {
       const process = cluster.process(cluster.leader)
