@@ -25,7 +25,7 @@ export interface ConnectionSample {
   readonly ageMs: number
   /** The time since the node last left one of its calls without service. */
   readonly sinceUnservedMs: number
-  /** The time since so many voters were last known to be down that the other nodes could have no leader either. */
+  /** The time since `isOutage` was last true. */
   readonly sinceOutageMs: number
 }
 

@@ -22,7 +22,7 @@ export type AccountSocket = Pick<Socket, 'bytesRead' | 'bytesWritten' | 'remoteA
   once(event: 'close', listener: () => void): void
 }
 
-/** What an account needs from the port that has it. */
+/** The clock and the timer that all accounts of a port share. */
 interface AccountHost {
   readonly clock: Pick<Clock, 'now'>
   /** Schedules calls of `mark`. */

@@ -23,7 +23,7 @@ import type { NodeCondition } from '../../replica/health/conditions.ts'
 /** The timeout for this node to receive the cluster's data, in milliseconds. */
 const SERVING_WAIT_MS = 3000
 
-/** How long after its start a node with a leader may hold calls until it has replayed its log, in milliseconds. */
+/** The timeout for replaying the log while a leader is known, in milliseconds since startup. */
 const REPLAY_WAIT_MS = 10_000
 
 export interface EtcdNodeDeps {

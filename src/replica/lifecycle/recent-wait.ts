@@ -60,7 +60,7 @@ export class RecentWait {
   }
 }
 
-/** How long a node may wait without being slower than a leader that has waited for `leaderWaitMs`. */
+/** The longest wait that does not count as a fault, in milliseconds. */
 export function toleranceOf(leaderWaitMs: number): number {
   return TOLERANCE_FACTOR * leaderWaitMs
 }
