@@ -88,6 +88,11 @@ export class DialedConnection implements ConnectionListener, Pingable {
     return this.#connection.isOpen
   }
 
+  /** True if a new stream would not have to wait for another to end. */
+  get hasRoom(): boolean {
+    return this.isOpen && !this.#connection.isFull
+  }
+
   get isClosed(): boolean {
     return this.#connection.isClosed
   }

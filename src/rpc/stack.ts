@@ -15,7 +15,7 @@ type AnyConnection = Pick<
 >
 
 /** See `Connection`. */
-export interface OutgoingConnection extends AnyConnection {
+export interface OutgoingConnection extends AnyConnection, Pick<Connection, 'isFull'> {
   /** Set if the stack has to open the socket itself. */
   readonly openSocket?: OpenSocket
   attach(socket: Duplex): void

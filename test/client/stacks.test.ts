@@ -62,6 +62,28 @@ for (const [entry, { BalsaClient }] of [
   ['grpc-js', grpcJs],
 ] as const) {
   describe(`the library from ${entry}.ts`, () => {
+    for (const limit of [12, 128])
+      it(`opens more connections for its watches if a proxy allows ${limit} streams on each`, async (t) => {
+        const server = createServer({ settings: { maxConcurrentStreams: limit } })
+        let connections = 0
+        server.on('connection', () => connections++)
+        server.on('stream', (stream) => {
+          stream.on('error', () => {}).respond({ ':status': 200, ...GRPC })
+          stream.resume().write(MESSAGE)
+        })
+        const { connector, endpoint } = await listen(t, BalsaClient, server)
+        const watch = () =>
+          new Promise<builtin.MessageStream>((resolve, reject) => {
+            const stream = connector.watch(endpoint, { message: () => resolve(stream), closed: reject })
+            stream.send(MESSAGE)
+            stream.end()
+            t.after(() => stream.abort())
+          })
+        await Promise.all(Array.from({ length: 2 * limit + 1 }, watch))
+        for (let i = 0; i < limit; i++) (await watch()).abort()
+        assert.equal(connections, 3)
+      })
+
     for (const code of [status.OK, status.UNAVAILABLE, status.PERMISSION_DENIED]) {
       it(`delivers the messages that precede status ${code}`, async (t) => {
         // Node's HTTP/2 server would not send all of this in one packet.

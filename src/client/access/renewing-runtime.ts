@@ -1,6 +1,6 @@
 import { queueMicrotask, waitAtMost } from '../../common/clock.ts'
 import { AbortedError, UnavailableError } from '../../common/errors.ts'
-import { sendParts } from '../../rpc/message-framing.ts'
+import { HeldStream } from '../../rpc/held-stream.ts'
 import type { MessageListener, MessageStream, StreamStatus } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
 import { listenForAbort } from '../calls/abort-signals.ts'
@@ -97,15 +97,13 @@ async function callWithToken<Response>(
  * A stream that holds its messages back while there is no valid token. A stream cannot change its token, so one that
  * `isReplaced` closes when there is a newer one. The client then reconnects, and retries in the same session.
  */
-class RenewingStream implements MessageStream {
+class RenewingStream extends HeldStream {
   readonly #dial: (listener: MessageListener) => MessageStream
   readonly #listener: MessageListener
   readonly #renewal: TokenRenewal
   readonly #isReplaced: boolean
-  #inner: MessageStream | undefined
   /** The actions that wait for a renewal. */
   #held: ((stream: MessageStream) => void)[] | undefined
-  #isClosed = false
 
   constructor(
     dial: (listener: MessageListener) => MessageStream,
@@ -113,48 +111,20 @@ class RenewingStream implements MessageStream {
     renewal: TokenRenewal,
     isReplaced: boolean,
   ) {
+    super()
     this.#dial = dial
     this.#listener = listener
     this.#renewal = renewal
     this.#isReplaced = isReplaced
-    this.#do(() => {})
+    this.perform(() => {})
   }
 
-  get unsentBytes(): number {
-    return this.#inner?.unsentBytes ?? 0
-  }
-
-  send(message: Uint8Array): void {
-    this.#do((stream) => stream.send(message))
-  }
-
-  sendParts(parts: readonly Uint8Array[]): void {
-    this.#do((stream) => sendParts(stream, parts))
-  }
-
-  flush(): void {
-    this.#inner?.flush?.()
-  }
-
-  end(): void {
-    this.#do((stream) => stream.end())
-  }
-
-  pause(): void {
-    this.#do((stream) => stream.pause())
-  }
-
-  resume(): void {
-    this.#do((stream) => stream.resume())
-  }
-
-  abort(): void {
-    this.#isClosed = true
+  override abort(): void {
     this.#renewal.listeners.delete(this.#onRenewed)
-    this.#inner?.abort()
+    super.abort()
   }
 
-  #do(action: (stream: MessageStream) => void): void {
+  protected override perform(action: (stream: MessageStream) => void): void {
     const renewal = this.#renewal.poll()
     if (this.#held !== undefined) return void this.#held.push(action)
     if (renewal === undefined) return this.#run(action)
@@ -167,12 +137,12 @@ class RenewingStream implements MessageStream {
   }
 
   #run(action: (stream: MessageStream) => void): void {
-    if (this.#isClosed) return
+    if (this.isAborted) return
     const { failure } = this.#renewal
     // Events are never delivered synchronously.
     if (failure !== undefined)
       return queueMicrotask(() => this.#close({ code: status.UNAVAILABLE, details: failure }))
-    action((this.#inner ??= this.#open()))
+    action((this.inner ??= this.#open()))
   }
 
   #open(): MessageStream {
@@ -196,7 +166,7 @@ class RenewingStream implements MessageStream {
   readonly #onRenewed = (): void => this.#close(TOKEN_RENEWED)
 
   #close(failure: StreamStatus): void {
-    if (this.#isClosed) return
+    if (this.isAborted) return
     this.abort()
     this.#listener.closed(failure)
   }

@@ -1,7 +1,6 @@
 import { systemClock } from '../../common/clock.ts'
-import type { MessageListener, MessageStream } from '../../rpc/message-stream.ts'
-import { type DialOptions, DialedConnection, splitAddress } from '../../rpc/dialed-connection.ts'
-import { DialedStream, ClientStream } from '../../rpc/client-stream.ts'
+import { type DialOptions, splitAddress } from '../../rpc/dialed-connection.ts'
+import { DialedStream } from '../../rpc/client-stream.ts'
 import { Hosts } from '../../rpc/hosts.ts'
 import type { DialTls } from '../../rpc/tls/dialer.ts'
 import {
@@ -10,10 +9,10 @@ import {
   membersMethod,
   statusMethod,
   transferMethod,
-  watchMethod,
 } from '../../wire/services.ts'
 import type { Connector } from './runtime.ts'
 import { unaryCall } from './unary-call.ts'
+import { WatchStreams } from './watch-streams.ts'
 import type { ClientStack } from '../../rpc/stack.ts'
 
 /** Detects a dead watch connection, so that the next watch does not reuse it. */
@@ -58,44 +57,5 @@ export function grpcConnector(
       unaryCall(endpoint, issueTokenMethod, request, timeoutMs, { ...dial, signal }),
     transferLeadership: (endpoint, to, timeoutMs, signal) =>
       unaryCall(endpoint, transferMethod, { to }, timeoutMs, { ...dial, signal, isWrite: true }),
-  }
-}
-
-/** The maximum number of streams per connection. A node allows ten times as many. */
-const MAX_STREAMS = 1000
-
-/** A client's watch streams. Streams to the same node share connections. */
-class WatchStreams {
-  readonly #options: DialOptions
-  /** The newest connection to each node, and how many streams have been opened on it. */
-  readonly #newest = new Map<
-    string,
-    { readonly connection: DialedConnection; readonly dialedAt: number; streams: number }
-  >()
-  readonly #clock = systemClock()
-
-  constructor(options: DialOptions) {
-    this.#options = { ...options, closeWhenIdle: true }
-  }
-
-  /** @param endpoint `host:port` */
-  open(endpoint: string, listener: MessageListener, dialedAfter = -Infinity): MessageStream {
-    let newest = this.#newest.get(endpoint)
-    if (newest?.connection.remoteIp !== undefined && newest.dialedAt <= dialedAfter)
-      this.#options.hosts?.demote(splitAddress(endpoint).host, newest.connection.remoteIp)
-    if (
-      newest?.connection.isOpen !== true ||
-      newest.streams === MAX_STREAMS ||
-      newest.dialedAt <= dialedAfter
-    ) {
-      newest = {
-        connection: new DialedConnection(endpoint, this.#options),
-        dialedAt: this.#clock.now(),
-        streams: 0,
-      }
-      this.#newest.set(endpoint, newest)
-    }
-    newest.streams++
-    return new ClientStream(newest.connection, watchMethod.path, {}, listener)
   }
 }

@@ -12,6 +12,7 @@ import { GrpcJsConnection, sharedOptions } from './connection.ts'
 import { type Grpc, headersIn, toHeaders, toMetadata } from './metadata.ts'
 import { pacedFrames } from './paced-frames.ts'
 import { ChannelAttempt, registerResolver } from './socket-attempt.ts'
+import { readStreamLimit } from './stream-limit.ts'
 
 const CHANNEL_OPTIONS: ChannelOptions = Object.freeze({
   // This includes transparent retries. Only the caller knows whether a write may be repeated.
@@ -44,6 +45,7 @@ class ClientConnection extends GrpcJsConnection<ClientCall> implements OutgoingC
   readonly #attempts: ChannelAttempt[] = []
   /** Set once the server's settings have arrived. */
   #client: Client | undefined
+  #maxStreams = Infinity
 
   constructor(grpc: Grpc, listener: ConnectionListener, options: Parameters<ClientStack>[1]) {
     super(listener)
@@ -64,6 +66,10 @@ class ClientConnection extends GrpcJsConnection<ClientCall> implements OutgoingC
     return attempt
   }
 
+  get isFull(): boolean {
+    return this.calls.size >= this.#maxStreams
+  }
+
   attach(socket: Duplex): void {
     const winner = this.#attempts.find(({ proceed }) => proceed !== undefined)!
     winner.once('ready', () => {
@@ -73,7 +79,9 @@ class ClientConnection extends GrpcJsConnection<ClientCall> implements OutgoingC
       this.listener.ready?.()
     })
     winner.once('ended', () => (this.isOpen = false))
-    winner.proceed!(this.bridge(socket, 0, pacedFrames(socket)), this.#options.isSecure)
+    const input = pacedFrames(socket)
+    readStreamLimit(input, (limit) => (this.#maxStreams = limit))
+    winner.proceed!(this.bridge(socket, 0, input), this.#options.isSecure)
   }
 
   request(block: Uint8Array, _last: false, listener: StreamListener): ClientCall {

@@ -210,6 +210,11 @@ export class Connection implements StreamOwner, FrameHandler {
     this.sendQueue.write(FrameType.Ping, 0, 0, new Uint8Array(8))
   }
 
+  /** True if a dialed connection has as many streams as the server allows. */
+  get isFull(): boolean {
+    return this.#streams.size >= this.sendQueue.maxStreams
+  }
+
   get hasStreams(): boolean {
     return this.#streams.size > 0
   }
@@ -393,7 +398,7 @@ export class Connection implements StreamOwner, FrameHandler {
   }
 
   maxStreams(count: number): void {
-    this.sendQueue.setMaxStreams(count)
+    this.sendQueue.maxStreams = count
   }
 
   headerTable(bytes: number): void {

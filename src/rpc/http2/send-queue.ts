@@ -36,7 +36,7 @@ export class SendQueue {
   readonly #idle = new Set<Sender>()
   /** The number of open streams started by this side, and the maximum allowed. */
   #openStreams = 0
-  #maxStreams = Infinity
+  maxStreams = Infinity
   #hasSettings = false
   #sendWindow = DEFAULT_WINDOW
   /** True if the next header block must start with `NO_TABLE`. */
@@ -128,11 +128,6 @@ export class SendQueue {
     this.#flood.madeProgress()
   }
 
-  /** Sets the maximum number of streams that this side may have open. */
-  setMaxStreams(streams: number): void {
-    this.#maxStreams = streams
-  }
-
   /** Called once the peer's settings have arrived. Unless they set a limit, any number of streams is allowed. */
   settingsDone(): void {
     this.#hasSettings = true
@@ -140,7 +135,7 @@ export class SendQueue {
   }
 
   get #canOpenStream(): boolean {
-    return this.#openStreams < (this.#hasSettings ? this.#maxStreams : INITIAL_MAX_STREAMS) && !this.full
+    return this.#openStreams < (this.#hasSettings ? this.maxStreams : INITIAL_MAX_STREAMS) && !this.full
   }
 
   /** Claims a slot for a new stream. If this returns false, the caller must queue the stream instead. */
