@@ -4,7 +4,7 @@ import type { LeaseHolder } from './leases/leases.ts'
 import type { Requests } from './calls/requests.ts'
 import type { Reporter } from './monitoring/reporter.ts'
 import type { Namespace } from './calls/namespace.ts'
-import type { Addresses } from './dispatch/addresses.ts'
+import type { Topology } from './search/topology.ts'
 import type { FollowedCluster } from './dispatch/followed-cluster.ts'
 import type { OpenWatches } from './watches/watch.ts'
 import type { Updates } from './keys/updates.ts'
@@ -17,7 +17,7 @@ import type { KeyEntry } from '../wire/types.ts'
 
 /** A client's dependencies. Its namespaces share everything except `namespace`. */
 export interface ClientDeps {
-  readonly addresses: Addresses
+  readonly topology: Topology
   readonly cluster: FollowedCluster
   readonly timeoutMs: number
   readonly namespace: Namespace

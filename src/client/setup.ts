@@ -15,7 +15,8 @@ import { Requests } from './calls/requests.ts'
 import { checkHooks } from './monitoring/hooks.ts'
 import { Reporter } from './monitoring/reporter.ts'
 import { Namespace } from './calls/namespace.ts'
-import { Addresses } from './dispatch/addresses.ts'
+import { Topology } from './search/topology.ts'
+import { TopologyUpdater } from './search/updater.ts'
 import { FollowedCluster } from './dispatch/followed-cluster.ts'
 import { clientHeaders, dialTls, usesTls, type TlsOptions } from './access/credentials.ts'
 import { OpenWatches } from './watches/watch.ts'
@@ -45,7 +46,7 @@ const LOGIN_OPTIONS = new Set(['user', 'password', 'token', 'tokenFile', 'getTok
 /** Validates a client's options, and wires up its parts. Throws InvalidArgumentError. */
 export function createDeps(options: ClientOptions, simulated?: Runtime, stack?: ClientStack): ClientDeps {
   const checked: Partial<ClientOptions> = checkOptions(options, CLIENT_OPTIONS) ?? {}
-  const addresses = new Addresses(checkEndpoints(checked.endpoints))
+  const topology = new Topology(checkEndpoints(checked.endpoints))
   const tls = checkOptions(checked.tls, TLS_OPTIONS) ?? (usesTls(checked.endpoints!) ? {} : undefined)
   const login = checkOptions(checked.login, LOGIN_OPTIONS)
   const isRenewing = login !== undefined && ('tokenFile' in login || 'getToken' in login)
@@ -55,14 +56,14 @@ export function createDeps(options: ClientOptions, simulated?: Runtime, stack?: 
   if (isRenewing) runtime = renewingRuntime(runtime, login, headers)
   const timeoutMs = checkTimeout(checked.timeoutMs ?? DEFAULT_TIMEOUT_MS)
   const limits = checkLimits(checked.limits)
-  const cluster = new FollowedCluster(addresses.configured, runtime.clock)
+  const cluster = new FollowedCluster(topology.configured, runtime.clock)
   runtime = guardLearnedAddresses(runtime, cluster, login !== undefined)
+  const updater = new TopologyUpdater(cluster, topology, runtime)
   const reporter = new Reporter(checked.logger)
   const hooks = checkHooks(checked.hooks)
   const readFrom = checkReadFrom(checked.readFrom)
   const dispatcher = new Dispatcher(
-    cluster,
-    addresses,
+    updater,
     runtime,
     reporter,
     hooks,
@@ -71,10 +72,10 @@ export function createDeps(options: ClientOptions, simulated?: Runtime, stack?: 
   )
   const requests = new Requests(dispatcher, runtime.clock, timeoutMs, limits)
   const leases = new LeaseHolder(cluster, requests, runtime.clock, runtime.renewal)
-  const watches = new OpenWatches(cluster, addresses, runtime, requests)
+  const watches = new OpenWatches(updater, runtime, requests)
   const namespace = new Namespace(limits)
   return {
-    addresses,
+    topology,
     cluster,
     timeoutMs,
     namespace,

@@ -118,6 +118,7 @@ export function wireApis(env: ApiEnvironment, deps: ApiDeps): Apis {
   const clusterChanged = (): void => exchanges.clusterChanged()
   loaded.members.onChange(guarded(clusterChanged, onError))
   replica.events.cluster.observe(clusterChanged)
+  replica.events.stale.observe((state, previous) => [state, previous].includes('current') && clusterChanged())
   // During a leadership transfer, client requests wait here, so clients need not look for another node yet.
   replica.events.status.observe(({ transferring }) => transferring === true || clusterChanged())
   const atLeader = {

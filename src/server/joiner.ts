@@ -1,7 +1,8 @@
 import type { Logger } from 'pino'
 import type { KnownMembers } from '../wire/peers/hello.ts'
-import { callCluster, type CallRuntime, type Hello } from '../client/network/cluster-call.ts'
-import { MAX_BALANCED_ATTEMPTS } from '../client/dispatch/addresses.ts'
+import { callCluster, type CallRuntime } from '../client/network/cluster-call.ts'
+import { MAX_BALANCED_ATTEMPTS } from '../client/search/search.ts'
+import { type Hello, mayHideNodes } from '../client/search/topology.ts'
 import type { Member } from '../client/admin/members.ts'
 import type { Connector } from '../client/network/runtime.ts'
 import { sleep, waitAtMost } from '../common/clock.ts'
@@ -297,7 +298,7 @@ export class Joiner {
   async #findTraces(): Promise<string | undefined> {
     const configured = this.#endpoints.filter((endpoint) => !this.#learned.has(endpoint))
     // Behind a load balancer, one empty node says nothing about the others.
-    const attempts = configured.length < this.#config.peers.size - 1 ? MAX_BALANCED_ATTEMPTS : 1
+    const attempts = mayHideNodes(configured.length, this.#config.peers.size - 1) ? MAX_BALANCED_ATTEMPTS : 1
     const traces = configured.map((endpoint) => this.#findTraceAt(endpoint, attempts))
     return (await Promise.all(traces)).find((trace) => trace !== undefined)
   }

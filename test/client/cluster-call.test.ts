@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { callCluster, type ClusterCall, type Hello } from '../../src/client/network/cluster-call.ts'
+import { callCluster, type ClusterCall } from '../../src/client/network/cluster-call.ts'
+import type { Hello } from '../../src/client/search/topology.ts'
 import { UnknownMethodError } from '../../src/client/network/refusals.ts'
 import { UnreachedError } from '../../src/client/network/unary-call.ts'
 import { sleep } from '../../src/common/clock.ts'
@@ -106,6 +107,7 @@ describe('callCluster', () => {
   for (const first of ['slow', 'leaderless'] as const)
     it(`repeats a read at a load balancer that has picked a ${first} node`, async () => {
       const { clock, nodes, outcome } = start([first], { isWrite: false })
+      await clock.settle()
       nodes[first] = NODES.follower
       await clock.advance(600)
       assert.equal(outcome.value, first)
@@ -113,6 +115,7 @@ describe('callCluster', () => {
 
   it('repeats a write that a leaderless node behind a load balancer has refused', async () => {
     const { clock, nodes, outcome, sent } = start(['leaderless'], {})
+    await clock.settle()
     nodes.leaderless = NODES.follower
     await clock.advance(10)
     assert.deepEqual([outcome.value, sent.length], ['leaderless', 2])
@@ -136,6 +139,7 @@ describe('callCluster', () => {
 
   it('repeats a read under a rate limit once a probe has overtaken a silent one', async () => {
     const { clock, nodes, outcome } = start(['limited'], { isWrite: false })
+    await clock.settle()
     nodes.limited = NODES.silent
     await clock.advance(600)
     nodes.limited = { hello: NODES.limited.hello }

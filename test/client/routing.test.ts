@@ -103,7 +103,7 @@ describe('following the leader', () => {
       }
     }
     await writeFor(40)
-    assert.equal(cluster.dials.filter(({ endpoint }) => endpoint === 'inside:1').length, 5)
+    assert.equal(cluster.dials.filter(({ endpoint }) => endpoint === 'inside:1').length, 4)
     cluster.nodes.set('inside:1', cluster.n2)
     await writeFor(30)
     assert.deepEqual([cluster.n1.openStreams, cluster.n2.hellos.at(-1)?.forward], [0, false])

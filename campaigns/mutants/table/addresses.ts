@@ -44,8 +44,8 @@ export const ADDRESSES: readonly Mutant[] = [
     mistake: 'A client waits for a silent connection to a load balancer, instead of opening another',
     edits: [
       {
-        file: 'src/client/dispatch/addresses.ts',
-        find: 'if (!this.configured.includes(address)) return false',
+        file: 'src/client/search/topology.ts',
+        find: "if (isBalancer || origin === 'advertised') return isBalancer",
         replace: "if (address !== '') return false",
       },
     ],
@@ -56,13 +56,20 @@ export const ADDRESSES: readonly Mutant[] = [
     mistake: 'A client keeps dialing a slow load balancer, and never asks a follower to forward its calls',
     edits: [
       {
-        file: 'src/client/dispatch/leader-link.ts',
-        find: 'if (isSilent && ',
-        replace: 'if ((isSilent || true) && ',
+        file: 'src/client/search/search.ts',
+        find: 'if (latest !== undefined) return void this.#toRepeat.add(latest)',
+        replace:
+          'if (latest !== undefined && !this.#topology.mayBeBalancer(target.endpoint)) return undefined',
+      },
+      {
+        file: 'src/client/search/search.ts',
+        find: "return { type: 'late' }",
+        replace:
+          "if (this.#topology.mayBeBalancer(state.attempt.endpoint)) this.#plan.push(state.attempt); return { type: 'late' }",
       },
       {
         file: 'src/client/dispatch/leader-link.ts',
-        find: 'route.\n      this.#term = -1',
+        find: 'route.\n        this.#term = -1',
         replace: 'route.',
       },
     ],
@@ -73,11 +80,47 @@ export const ADDRESSES: readonly Mutant[] = [
     mistake: 'A watch waits for each advertised address, although only the load balancer has ever worked',
     edits: [
       {
-        file: 'src/client/watches/feed-stream.ts',
-        find: 'addresses.configured.includes(endpoint) && !addresses.mayBeBalancer(endpoint)',
-        replace: '!addresses.mayBeBalancer(endpoint)',
+        file: 'src/client/search/search.ts',
+        find: 'if (this.#topology.isWorthWaitingFor(target.endpoint))',
+        replace: "if (target.endpoint !== '')",
       },
     ],
-    caughtBy: swarm('impaired-minority', 'one-address'),
+    caughtBy: tests('client/one-address', 'client/finding-a-node'),
+  },
+  {
+    name: 'silent-address-not-avoided',
+    mistake: 'A new watch may start at a node that the client has found silent',
+    edits: [
+      {
+        file: 'src/client/search/topology.ts',
+        find: "this.seemsUnreachable(address) : state !== 'responding'",
+        replace: "this.seemsUnreachable(address) : state !== 'responding' && state !== 'silent'",
+      },
+    ],
+    caughtBy: tests('client/avoiding-nodes'),
+  },
+  {
+    name: 'avoided-address-never-probed',
+    mistake: 'A client avoids a node for good once it has failed',
+    edits: [
+      {
+        file: 'src/client/search/topology.ts',
+        find: "return state === 'untried' || now >= observedAt + delayMs",
+        replace: 'return now + delayMs < 0',
+      },
+    ],
+    caughtBy: tests('client/avoiding-nodes'),
+  },
+  {
+    name: 'staleness-not-announced',
+    mistake: 'A node does not notify its clients that it has become stale, so their stale reads stay there',
+    edits: [
+      {
+        file: 'src/server/apis.ts',
+        find: "[state, previous].includes('current')",
+        replace: 'state === previous',
+      },
+    ],
+    caughtBy: swarm('impaired-minority'),
   },
 ]

@@ -44,8 +44,8 @@ export const IMPAIRMENTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/client/network/cluster-call.ts',
-        find: 'if (now < headStartEnd) return headStartEnd',
-        replace: 'if (headStartEnd > -Infinity) return Infinity',
+        find: 'return this.#share(HEAD_START_MS)',
+        replace: 'return this.#call.timeoutMs + HEAD_START_MS',
       },
     ],
     caughtBy: swarm('impaired-minority'),
@@ -67,7 +67,7 @@ export const IMPAIRMENTS: readonly Mutant[] = [
     mistake: 'A command takes any node that knows a leader for current',
     edits: [
       {
-        file: 'src/client/network/cluster-call.ts',
+        file: 'src/client/search/topology.ts',
         find: ' && isStale !== true',
         replace: ' && isStale !== null',
       },

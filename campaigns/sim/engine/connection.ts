@@ -201,14 +201,16 @@ export class End implements IncomingStream {
   end(): void {
     if (this.#closed) return
     this.#closed = true
-    if (this !== this.#connection.near) return this.#closeAfterPending()
+    // Only a watcher tells an orderly end from a broken connection.
+    if (this !== this.#connection.near)
+      return this.#closeAfterPending(this.#connection.path === watchMethod.path)
     this.arrive({ isFrame: false, run: () => this.#connection.far?.remoteEnded() })
   }
 
   /** Closes the connection once everything sent has arrived. */
-  #closeAfterPending(): void {
+  #closeAfterPending(isOk = false): void {
     const run = (): void => {
-      this.#connection.other(this)?.notifyClosed('the other side closed the connection')
+      this.#connection.other(this)?.notifyClosed('the other side closed the connection', isOk)
       this.#connection.finish()
     }
     this.arrive({ isFrame: false, run })
@@ -286,7 +288,7 @@ export class End implements IncomingStream {
   }
 
   /** @internal Reports that the connection is closed, after all other arrivals. */
-  notifyClosed(reason: string): void {
+  notifyClosed(reason: string, isOk = false): void {
     this.#closed = true
     const { events } = this.#connection.network
     events.schedule(Math.max(events.now, this.#connection.other(this)?.lastArrival ?? 0), () =>
@@ -294,7 +296,7 @@ export class End implements IncomingStream {
         if (this.#stoppedReading) return
         this.#stoppedReading = true
         const unprocessed = this.#connection.isRefused
-        this.#listener?.closed({ code: status.UNAVAILABLE, details: reason, unprocessed })
+        this.#listener?.closed(isOk ? undefined : { code: status.UNAVAILABLE, details: reason, unprocessed })
       }),
     )
   }

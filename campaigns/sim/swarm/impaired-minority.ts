@@ -1,4 +1,4 @@
-import type { BalsaClient } from '../../../src/client/client.ts'
+import type { BalsaClient, ClientOptions } from '../../../src/client/client.ts'
 import { callCluster } from '../../../src/client/network/cluster-call.ts'
 import { MAX_CLOCK_DRIFT } from '../../../src/common/clock.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
@@ -98,6 +98,8 @@ export class ImpairedMinority {
     const clients = world.ids.map(() => this.#connect())
     const mirrorOf = (client: BalsaClient) => this.#phase.retry(() => client.mirror({ key: KEY }))
     const mirrors = await Promise.all(clients.map(mirrorOf))
+    const readers = [this.#connect({ readFrom: 'any' }), ...world.ids.map(() => this.#connect())]
+    for (const reader of readers) await this.#readStale(reader)
     const turn = this.#phase.retry(() => clients[0]!.lock(LOCK))
     await this.#phase.process.sleep(this.#rng.between(500, 2000))
 
@@ -119,6 +121,8 @@ export class ImpairedMinority {
     this.#phase.begin('passing a lock on', boundMs)
     await this.#phase.retry(() => held.release())
     await turn
+    this.#phase.begin('moving stale reads to current nodes', STEP_MS)
+    await Promise.all(readers.map((reader) => this.#awaitCurrentReads(reader, value)))
     this.#phase.begin("an operator's call", boundMs)
     await this.#callAsOperator(false)
     // Behind a load balancer, a write relies on HTTP/2's handshake, which is not simulated.
@@ -131,6 +135,17 @@ export class ImpairedMinority {
     }
     this.#phase.begin('the writes of clients that leave only a closed connection', STEP_MS)
     await stickyWrites
+  }
+
+  #readStale(client: BalsaClient): Promise<string | undefined> {
+    return this.#phase.retry(async () => (await client.get(KEY, { consistency: 'stale' }))?.text())
+  }
+
+  /** Waits until enough reads in a row to reach every node have returned this value, or a later one. */
+  async #awaitCurrentReads(client: BalsaClient, value: string): Promise<void> {
+    const numberOf = (text = ''): number => Number(text.split(' ')[1] ?? 0)
+    for (let inRow = 0; inRow < 2 * this.#world.ids.length; await this.#phase.process.sleep(100))
+      inRow = numberOf(await this.#readStale(client)) >= numberOf(value) ? inRow + 1 : 0
   }
 
   async #awaitCalm(): Promise<void> {
@@ -229,9 +244,16 @@ export class ImpairedMinority {
     return { ids: [BALANCER], network: this.#balancer.networkOfClient() }
   }
 
-  #connect(): BalsaClient {
+  #connect(options?: Pick<ClientOptions, 'readFrom'>): BalsaClient {
     const { ids, network } = this.#entrance(this.#world.ids)
-    return createClient(this.#phase.process, { network, plan: { timeoutMs: 5000 } }, ids, this.#rng)
+    return createClient(
+      this.#phase.process,
+      { network, plan: { timeoutMs: 5000 } },
+      ids,
+      this.#rng,
+      undefined,
+      options,
+    )
   }
 
   #write(client: BalsaClient): Promise<string> {

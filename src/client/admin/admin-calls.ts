@@ -1,7 +1,7 @@
 import { type BalsaError, PermissionDeniedError, UnauthenticatedError } from '../../common/errors.ts'
 import { type CallOptions, checkOptions, checkTimeout, signalOf } from '../calls/arguments.ts'
 import { callCluster, callRuntime, isNodeUnavailable } from '../network/cluster-call.ts'
-import { MAX_BALANCED_ATTEMPTS } from '../dispatch/addresses.ts'
+import { MAX_BALANCED_ATTEMPTS } from '../search/search.ts'
 import { promiseOf } from '../calls/promise.ts'
 import {
   type AccessControl,
@@ -88,7 +88,7 @@ export function callNode<Result>(
   const signal = options?.signal
   let refusals = 0
   return callLeader(deps, name, options, (leader, timeoutMs) => {
-    if (!deps.addresses.mayBeBalancer(leader)) return send(leader, timeoutMs, signal)
+    if (!deps.topology.mayBeBalancer(leader)) return send(leader, timeoutMs, signal)
     return callCluster(callRuntime(anonymous, clock), {
       endpoints: [leader],
       timeoutMs,
@@ -118,7 +118,7 @@ export function callLeader<Result>(
   const observation = deps.dispatcher.observe(name)
   const response = new Promise<Result>((resolve, reject) => {
     const found = (refusal?: BalsaError): void => {
-      const leader = deps.dispatcher.leaderEndpoint ?? deps.addresses.configured[0]!
+      const leader = deps.dispatcher.leaderEndpoint ?? deps.topology.configured[0]!
       observation?.sent(leader)
       send(leader, Math.max(1, deadline - clock.now()), refusal).then(resolve, reject)
     }

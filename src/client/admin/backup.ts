@@ -19,6 +19,7 @@ import {
 } from '../access/credentials.ts'
 import { mayBeSame } from '../../wire/admin/kinship.ts'
 import { EndpointCheck, FollowedCluster } from '../dispatch/followed-cluster.ts'
+import { Topology } from '../search/topology.ts'
 import { refusalOf } from '../network/refusals.ts'
 import { grpcConnector } from '../network/grpc-connector.ts'
 
@@ -80,7 +81,7 @@ async function openOnAnyNode(endpoints: readonly string[], options: BackupOption
   const cluster = new FollowedCluster(endpoints, clock)
   const connector = grpcConnector(tls && dialTls(tls), clientHeaders(login, name), hosts)
   // Runs concurrently while a node prepares the backup.
-  const clusterCheck = new EndpointCheck(cluster, endpoints, connector, clock).settle()
+  const clusterCheck = new EndpointCheck(cluster, new Topology(endpoints), connector, clock).settle()
   const anonymous = grpcConnector(tls && dialTls(tls), clientHeaders(undefined, name), hosts)
   const result = await callCluster(callRuntime(anonymous, clock), {
     endpoints,

@@ -4,9 +4,7 @@ import { helloOf } from '../dispatch/node-stream.ts'
 import type { OperatorOptions } from './operator-call.ts'
 import { grpcConnector } from '../network/grpc-connector.ts'
 import type { ClusterStatus } from './status.ts'
-
-/** An advertised address is often unreachable, and then the endpoints should still have time. In milliseconds. */
-const HELLO_TIMEOUT_MS = 1000
+import { OPTIONAL_HELLO_TIMEOUT_MS } from '../search/timing.ts'
 
 /**
  * Returns those of `addresses` that may receive requests and credentials for the cluster of `status`. Any address that
@@ -22,7 +20,7 @@ export async function verifiedAddresses(
   const isVerified = async (address: string): Promise<boolean> => {
     if (strayEndpoints.some(({ endpoint }) => endpoint === address)) return false
     if (endpoints.some((endpoint) => withoutScheme(endpoint) === address)) return true
-    const hello = await helloOf(connector, clock, address, Math.min(timeoutMs, HELLO_TIMEOUT_MS))
+    const hello = await helloOf(connector, clock, address, Math.min(timeoutMs, OPTIONAL_HELLO_TIMEOUT_MS))
     return !(hello instanceof Error) && Buffer.from(hello.identity ?? []).toString('hex') === identity
   }
   const distinct = [...new Set(addresses.map(withoutScheme))]

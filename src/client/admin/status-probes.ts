@@ -7,8 +7,10 @@ import {
 } from '../../common/errors.ts'
 import type { StatusResponse } from '../../wire/admin/cluster.ts'
 import { anyOf } from '../calls/abort-signals.ts'
-import { MAX_BALANCED_ATTEMPTS } from '../dispatch/addresses.ts'
 import type { Connector } from '../network/runtime.ts'
+import { SearchDriver } from '../search/driver.ts'
+import { type Attempt, MAX_BALANCED_ATTEMPTS } from '../search/search.ts'
+import type { Topology } from '../search/topology.ts'
 
 export interface Probe {
   readonly endpoint: string
@@ -40,20 +42,40 @@ export class StatusProbes {
    * Queries an endpoint about all members. A load balancer may pick a node that is down or cut off, so it is dialed
    * again until some node that knows a leader has responded.
    */
-  async survey(endpoint: string, mayBeBalancer: boolean): Promise<Probe> {
-    const deadline = this.#clock.now() + this.#timeoutMs
-    const maxAttempts = mayBeBalancer ? MAX_BALANCED_ATTEMPTS : 1
-    const attempts: Promise<Probe>[] = []
-    let leftMs = this.#timeoutMs
-    let result: Probe | undefined
-    do {
-      attempts.push(this.#query(endpoint, leftMs, Math.ceil(leftMs / 2)))
-      const settled = bestResponse(attempts).then((probe) => void (result = probe))
-      await waitAtMost(this.#clock, this.#timeoutMs / (maxAttempts + 1), settled)
-      if (isFailure(result?.response) && !(result.response instanceof UnavailableError)) break
-      leftMs = Math.floor(deadline - this.#clock.now())
-    } while (attempts.length < maxAttempts && leftMs > 0 && !this.#hasSurvey)
-    return bestResponse(attempts)
+  survey(endpoint: string, topology: Topology): Promise<Probe> {
+    let deadline = Infinity
+    let attemptsLeft = topology.mayBeBalancer(endpoint) ? MAX_BALANCED_ATTEMPTS : 1
+    const intervalMs = this.#timeoutMs / (attemptsLeft + 1)
+    const probes: Probe[] = []
+    return new Promise((resolve, reject) => {
+      const settle = (attempt: Attempt, probe: Probe): void => {
+        const { response } = probe
+        probes.push(probe)
+        if (knowsLeader(response)) resolve(probe)
+        if (isFailure(response) && !(response instanceof UnavailableError)) attemptsLeft = 0
+        driver.notify({ type: 'failed', attempt })
+        if (driver.search.pending.length > 0) return
+        driver.notify({ type: 'stop' })
+        driver.step()
+        if (driver.search.pending.length === 0)
+          resolve(probes.find((it) => !isFailure(it.response)) ?? probes[0]!)
+      }
+      const driver = new SearchDriver(topology, this.#clock, {
+        isNeeded: (now) =>
+          attemptsLeft > 0 && now < deadline && !this.#hasSurvey && !this.#closed.signal.aborted,
+        round: () => [{ endpoint }],
+        headStartMs: () => intervalMs,
+        pauseMs: () => intervalMs,
+        dial: (attempt) => {
+          deadline = Math.min(deadline, attempt.startedAt + this.#timeoutMs)
+          const leftMs = Math.max(1, Math.round(deadline - attempt.startedAt))
+          attemptsLeft--
+          this.#query(endpoint, leftMs, Math.ceil(leftMs / 2)).then((probe) => settle(attempt, probe), reject)
+          return () => {}
+        },
+      })
+      driver.step()
+    })
   }
 
   /** Starts to query the nodes at these addresses about themselves, each only once. */
@@ -94,18 +116,6 @@ export class StatusProbes {
       return { endpoint, response: error }
     }
   }
-}
-
-/** Resolves to the first status that names a leader. Failing that, to any status, or else the first failure. */
-function bestResponse(attempts: readonly Promise<Probe>[]): Promise<Probe> {
-  return new Promise((resolve, reject) => {
-    for (const attempt of attempts)
-      attempt.then((probe) => knowsLeader(probe.response) && resolve(probe), reject)
-    Promise.all(attempts).then(
-      (probes) => resolve(probes.find(({ response }) => !isFailure(response)) ?? probes[0]!),
-      reject,
-    )
-  })
 }
 
 function knowsLeader(response: Probe['response']): boolean {

@@ -9,7 +9,7 @@ import type { NodeActivity, PeerStatus, StatusResponse } from '../../wire/admin/
 import { mayBeSame } from '../../wire/admin/kinship.ts'
 import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 import type { ClusterRef } from '../../wire/types.ts'
-import { MAX_BALANCERS } from '../network/cluster-call.ts'
+import { Topology } from '../search/topology.ts'
 import type { Connector } from '../network/runtime.ts'
 import { isAuthError, isFailure, type Probe, StatusProbes } from './status-probes.ts'
 import type { FollowStatus } from '../../wire/recovery/follow.ts'
@@ -202,7 +202,7 @@ export async function clusterStatus(
 ): Promise<ClusterStatus> {
   const requests = new StatusProbes(connector, clock, timeoutMs, signal)
   try {
-    const surveys = endpoints.map((endpoint) => requests.survey(endpoint, endpoints.length <= MAX_BALANCERS))
+    const surveys = endpoints.map((endpoint) => requests.survey(endpoint, new Topology(endpoints)))
     requests.start(discovered)
     const probes = await Promise.all(surveys)
     const expected = (): ClusterRef => (followed?.clusterId.length ? followed : mostCommonCluster(probes))

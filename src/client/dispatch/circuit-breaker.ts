@@ -1,19 +1,13 @@
 import type { Clock } from '../../common/clock.ts'
-import { diagnosisOf } from '../../common/errors.ts'
-
-/** No shorter than the longest pause between rounds, so that the next call can dial immediately. */
-const OPEN_MS = 500
+import { CIRCUIT_OPEN_MS } from '../search/timing.ts'
 
 /** Lets fail-fast calls fail immediately while every endpoint refuses connections. */
 export class CircuitBreaker {
-  readonly #endpoints: readonly string[]
   readonly #clock: Clock
-  readonly #refused = new Set<string>()
   #controller: AbortController | undefined
   #openUntil = 0
 
-  constructor(endpoints: readonly string[], clock: Clock) {
-    this.#endpoints = endpoints
+  constructor(clock: Clock) {
     this.#clock = clock
   }
 
@@ -23,17 +17,12 @@ export class CircuitBreaker {
     return (this.#controller ??= new AbortController()).signal
   }
 
-  connected(): void {
-    this.#refused.clear()
-    this.#openUntil = -Infinity
+  open(reason: Error | undefined): void {
+    this.#openUntil = this.#clock.now() + CIRCUIT_OPEN_MS
+    this.#controller?.abort(reason)
   }
 
-  /** @param isLast no connection is open, and no other endpoint is left to try */
-  failed(endpoint: string, error: Error, isLast: boolean): void {
-    if (diagnosisOf(error) === 'CONNECTION_REFUSED') this.#refused.add(endpoint)
-    else this.#refused.delete(endpoint)
-    if (!isLast || !this.#endpoints.every((each) => this.#refused.has(each))) return
-    this.#openUntil = this.#clock.now() + OPEN_MS
-    this.#controller?.abort(error)
+  close(): void {
+    this.#openUntil = -Infinity
   }
 }

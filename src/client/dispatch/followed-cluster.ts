@@ -5,6 +5,8 @@ import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 import type { ClusterIds } from '../../wire/types.ts'
 import type { ServerHello } from '../../wire/exchange/frames.ts'
 import type { Connector } from '../network/runtime.ts'
+import { OPTIONAL_HELLO_TIMEOUT_MS } from '../search/timing.ts'
+import type { Topology } from '../search/topology.ts'
 import { type NodeStream, requestHello } from './node-stream.ts'
 
 /**
@@ -150,9 +152,6 @@ export class FollowedCluster {
   }
 }
 
-/** Timeout for a node to report its cluster, in milliseconds. */
-const HELLO_TIMEOUT_MS = 1000
-
 /**
  * Checks that the configured addresses belong to a single cluster before a new client relies on any node. Otherwise,
  * reads and writes would go to an arbitrary one. If a majority of the addresses belong to one cluster, the client
@@ -162,22 +161,19 @@ const HELLO_TIMEOUT_MS = 1000
  */
 export class EndpointCheck {
   readonly #cluster: FollowedCluster
+  readonly #topology: Topology
   readonly #configured: readonly string[]
   readonly #connector: Connector
   readonly #clock: Clock
   #isSettled = false
   #settling: Promise<WrongClusterError | undefined> | undefined
 
-  constructor(cluster: FollowedCluster, configured: readonly string[], connector: Connector, clock: Clock) {
+  constructor(cluster: FollowedCluster, topology: Topology, connector: Connector, clock: Clock) {
     this.#cluster = cluster
-    this.#configured = configured
+    this.#topology = topology
+    this.#configured = topology.configured
     this.#connector = connector
     this.#clock = clock
-  }
-
-  /** True while the addresses are being queried. */
-  get isRunning(): boolean {
-    return this.#settling !== undefined
   }
 
   get #isUndecided(): boolean {
@@ -223,6 +219,9 @@ export class EndpointCheck {
     if (clusters.length > 1 && !this.#isMajority(largest)) return mixedClustersError(clusters)
     const isOnlyCluster = [...helloByEndpoint.values()].every((hello) => mayBeSame(hello, largest.ids))
     if (!isOnlyCluster) this.#cluster.follow(largest.ids)
+    for (const { hello, helloMs, target } of streams)
+      if (hello !== undefined && mayBeSame(hello, largest.ids))
+        this.#topology.observeHello(target.endpoint, hello, this.#clock.now(), helloMs)
     this.#isSettled = true
     return undefined
   }
@@ -232,10 +231,18 @@ export class EndpointCheck {
   }
 
   #probe(endpoint: string, helloByEndpoint: Map<string, ServerHello>, onDone: () => void): NodeStream {
-    return requestHello(this.#connector, this.#clock, endpoint, HELLO_TIMEOUT_MS, (hello) => {
-      if (!(hello instanceof Error)) helloByEndpoint.set(endpoint, hello)
-      onDone()
-    })
+    return requestHello(
+      this.#connector,
+      this.#clock,
+      endpoint,
+      OPTIONAL_HELLO_TIMEOUT_MS,
+      (hello, silent) => {
+        if (hello instanceof Error)
+          this.#topology.observe(endpoint, silent ? 'silent' : 'down', this.#clock.now())
+        else helloByEndpoint.set(endpoint, hello)
+        onDone()
+      },
+    )
   }
 }
 

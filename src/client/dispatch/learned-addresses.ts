@@ -1,13 +1,11 @@
 import type { Clock } from '../../common/clock.ts'
-import { sendParts } from '../../rpc/message-framing.ts'
+import { HeldStream } from '../../rpc/held-stream.ts'
 import type { MessageListener, MessageStream } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
 import type { Connector, Runtime } from '../network/runtime.ts'
+import { MAX_HELLO_TIMEOUT_MS } from '../search/timing.ts'
 import type { FollowedCluster } from './followed-cluster.ts'
 import { type NodeStream, requestHello } from './node-stream.ts'
-
-/** The owner of a stream gives up on a silent node sooner than this, in milliseconds. */
-const HELLO_TIMEOUT_MS = 60_000
 
 /**
  * Wraps a runtime so that an address that the user did not give receives no request and no credentials until its node
@@ -49,61 +47,24 @@ interface VerifierDeps {
 }
 
 /** A stream that is dialed only after an anonymous hello has shown that the node belongs to the cluster. */
-class VerifiedStream implements MessageStream {
+class VerifiedStream extends HeldStream {
   readonly #probe: NodeStream
-  readonly #held: ((stream: MessageStream) => void)[] = []
-  #inner: MessageStream | undefined
-  #isAborted = false
 
   constructor(deps: VerifierDeps, endpoint: string, listener: MessageListener, dial: () => MessageStream) {
-    this.#probe = requestHello(deps.anonymous, deps.clock, endpoint, HELLO_TIMEOUT_MS, (hello) => {
+    super()
+    // The owner of the stream gives up on a silent node sooner.
+    this.#probe = requestHello(deps.anonymous, deps.clock, endpoint, 2 * MAX_HELLO_TIMEOUT_MS, (hello) => {
       const problem = hello instanceof Error ? hello : deps.cluster.verify(endpoint, hello)
       // Switching to a restored cluster aborts the client's streams.
-      if (this.#isAborted) return
+      if (this.isAborted) return
+      if (problem === undefined) return this.start(dial())
       // Whatever a stranger refuses, the cluster may accept at another address.
-      if (problem !== undefined)
-        return listener.closed({ code: status.UNAVAILABLE, details: problem.message, unprocessed: true })
-      this.#inner = dial()
-      for (const action of this.#held.splice(0)) action(this.#inner)
+      listener.closed({ code: status.UNAVAILABLE, details: problem.message, unprocessed: true })
     })
   }
 
-  get unsentBytes(): number {
-    return this.#inner?.unsentBytes ?? 0
-  }
-
-  send(message: Uint8Array): void {
-    this.#do((stream) => stream.send(message))
-  }
-
-  sendParts(parts: readonly Uint8Array[]): void {
-    this.#do((stream) => sendParts(stream, parts))
-  }
-
-  flush(): void {
-    this.#inner?.flush?.()
-  }
-
-  end(): void {
-    this.#do((stream) => stream.end())
-  }
-
-  pause(): void {
-    this.#do((stream) => stream.pause())
-  }
-
-  resume(): void {
-    this.#do((stream) => stream.resume())
-  }
-
-  abort(): void {
-    this.#isAborted = true
+  override abort(): void {
     this.#probe.close()
-    this.#inner?.abort()
-  }
-
-  #do(action: (stream: MessageStream) => void): void {
-    if (this.#inner === undefined) this.#held.push(action)
-    else action(this.#inner)
+    super.abort()
   }
 }

@@ -1,27 +1,10 @@
-import type { Clock } from '../../common/clock.ts'
 import type { Holdings } from '../../wire/exchange/fast-writes.ts'
 import type { ServerResponse } from '../../wire/exchange/frames.ts'
-import type { Addresses } from './addresses.ts'
-import type { Connector } from '../network/runtime.ts'
 import { mayBeSame } from '../../wire/admin/kinship.ts'
-import type { FollowedCluster } from './followed-cluster.ts'
+import type { Runtime } from '../network/runtime.ts'
+import { HELLO_TIMEOUT_MS, MAX_PROBE_DELAY_MS } from '../search/timing.ts'
+import type { TopologyUpdater } from '../search/updater.ts'
 import { NodeStream, type NodeStreamEvents } from './node-stream.ts'
-
-/** Timeout for a node's hello, in milliseconds. */
-const HELLO_TIMEOUT_MS = 4000
-
-/** The initial and maximum delay before redialing a node, in milliseconds. It doubles each time. */
-const INITIAL_REDIAL_MS = 100
-const MAX_REDIAL_MS = 30_000
-
-/** How long to skip an address whose node already has a stream or belongs to another cluster, in milliseconds. */
-const SKIP_ADDRESS_MS = 60_000
-
-/** An address that is temporarily not dialed. */
-interface Cooldown {
-  readonly until: number
-  readonly delayMs: number
-}
 
 export interface MemberEvents extends Pick<NodeStreamEvents, 'responded' | 'held'> {
   /** The stream has closed, or has gone quiet with a response outstanding. */
@@ -33,27 +16,16 @@ export interface MemberEvents extends Pick<NodeStreamEvents, 'responded' | 'held
  * on the first such call. If a node is unreachable, its copy is dropped, and the write takes as long as a normal one.
  */
 export class MemberStreams implements NodeStreamEvents {
-  readonly #cluster: FollowedCluster
-  readonly #addresses: Addresses
-  readonly #connector: Connector
-  readonly #clock: Clock
+  readonly #updater: TopologyUpdater
+  readonly #runtime: Runtime
   readonly #events: MemberEvents
   /** Keyed by address. */
   readonly #streams = new Map<string, NodeStream>()
-  readonly #cooldowns = new Map<string, Cooldown>()
   #closed = false
 
-  constructor(
-    cluster: FollowedCluster,
-    addresses: Addresses,
-    connector: Connector,
-    clock: Clock,
-    events: MemberEvents,
-  ) {
-    this.#cluster = cluster
-    this.#addresses = addresses
-    this.#connector = connector
-    this.#clock = clock
+  constructor(updater: TopologyUpdater, runtime: Runtime, events: MemberEvents) {
+    this.#updater = updater
+    this.#runtime = runtime
     this.#events = events
   }
 
@@ -86,12 +58,20 @@ export class MemberStreams implements NodeStreamEvents {
     for (const stream of this.#streams.values()) stream.flush()
   }
 
-  /** Opens any missing streams. */
+  /** Opens any missing streams, except at addresses that are avoided. */
   open(): void {
     if (this.#closed) return
-    for (const endpoint of [...this.#addresses.configured, ...this.#addresses.discovered]) {
-      const mayDial = (this.#cooldowns.get(endpoint)?.until ?? 0) <= this.#clock.now()
-      if (mayDial && !this.#streams.has(endpoint)) this.#dial(endpoint)
+    const { clock, connector } = this.#runtime
+    const { topology } = this.#updater
+    this.#updater.probe()
+    for (const endpoint of topology.addresses) {
+      if (this.#streams.has(endpoint) || topology.isAvoided(endpoint)) continue
+      const { hello, observedAt } = topology.get(endpoint)
+      const startedAt = clock.now()
+      // After a while, another node may respond there.
+      if (this.#reaches(hello?.nodeId) && startedAt < observedAt + MAX_PROBE_DELAY_MS) continue
+      const timeoutMs = topology.timeoutMs(endpoint, HELLO_TIMEOUT_MS)
+      this.#streams.set(endpoint, new NodeStream({ endpoint, startedAt }, connector, clock, timeoutMs, this))
     }
   }
 
@@ -99,7 +79,6 @@ export class MemberStreams implements NodeStreamEvents {
   reset(): void {
     for (const stream of this.#streams.values()) stream.close()
     this.#streams.clear()
-    this.#cooldowns.clear()
   }
 
   close(): void {
@@ -110,23 +89,14 @@ export class MemberStreams implements NodeStreamEvents {
   // ---- stream events ----
 
   greeted(stream: NodeStream): void {
-    const { endpoint } = stream.target
-    const { nodeId } = stream.hello!
-    const isForeign = this.#cluster.verify(endpoint, stream.hello!) !== undefined
-    // The client may have just switched to this node's cluster, dropping this stream with the others.
-    if (this.#streams.get(endpoint) !== stream) return
-    const isDuplicate = [...this.#streams.values()].some(
-      (other) => other !== stream && other.hello?.nodeId === nodeId,
-    )
-    if (!isDuplicate && !isForeign) this.#cooldowns.delete(endpoint)
-    else {
-      stream.close()
-      this.#streams.delete(endpoint)
-      this.#cooldowns.set(endpoint, {
-        until: this.#clock.now() + SKIP_ADDRESS_MS,
-        delayMs: INITIAL_REDIAL_MS,
-      })
-    }
+    const isForeign = this.#updater.greeted(stream) !== undefined
+    if (!isForeign && !this.#reaches(stream.hello!.nodeId, stream)) return
+    stream.close()
+    this.#streams.delete(stream.target.endpoint)
+  }
+
+  helloChanged(stream: NodeStream): void {
+    this.#updater.greeted(stream)
   }
 
   held(stream: NodeStream, holdings: readonly Holdings[]): void {
@@ -138,25 +108,25 @@ export class MemberStreams implements NodeStreamEvents {
   }
 
   quiet(stream: NodeStream): void {
+    this.#updater.observe(stream.target.endpoint, 'silent')
     this.#events.failed(stream)
   }
 
-  lost(stream: NodeStream): void {
-    const { endpoint } = stream.target
-    if (this.#streams.get(endpoint) === stream) this.#streams.delete(endpoint)
-    const delayMs = this.#cooldowns.get(endpoint)?.delayMs ?? INITIAL_REDIAL_MS
-    const next = Math.min(2 * delayMs, MAX_REDIAL_MS)
-    this.#cooldowns.set(endpoint, { until: this.#clock.now() + delayMs, delayMs: next })
+  revived(stream: NodeStream): void {
+    this.#updater.observe(stream.target.endpoint, 'responding')
+  }
+
+  lost(stream: NodeStream, _error: Error, silent: boolean): void {
+    this.#streams.delete(stream.target.endpoint)
+    this.#updater.lost(stream, silent)
     this.#events.failed(stream)
   }
 
-  helloChanged(): void {}
   drained(): void {}
-  revived(): void {}
 
-  #dial(endpoint: string): void {
-    const target = { endpoint, forward: false }
-    const stream = new NodeStream(target, this.#connector, this.#clock, HELLO_TIMEOUT_MS, this)
-    this.#streams.set(endpoint, stream)
+  #reaches(id: string | undefined, except?: NodeStream): boolean {
+    return (
+      id !== undefined && [...this.streams].some((other) => other !== except && other.hello?.nodeId === id)
+    )
   }
 }

@@ -2,7 +2,7 @@ import type { Clock } from '../../common/clock.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import type { Holdings } from '../../wire/exchange/fast-writes.ts'
 import { kinshipOf } from '../../wire/admin/kinship.ts'
-import type { FollowedCluster } from './followed-cluster.ts'
+import type { TopologyUpdater } from '../search/updater.ts'
 import type { MemberStreams } from './member-streams.ts'
 import { type NodeStream, PING } from './node-stream.ts'
 
@@ -36,7 +36,7 @@ interface RoundTrips {
 export class ReadReplicas {
   readonly #policy: 'any' | 'nearest'
   readonly #members: MemberStreams
-  readonly #cluster: FollowedCluster
+  readonly #updater: TopologyUpdater
   readonly #clock: Clock
   /** Keyed by node id, so that reconnecting does not reset it. */
   readonly #avoidedUntil = new Map<string, number>()
@@ -47,13 +47,13 @@ export class ReadReplicas {
   constructor(
     policy: 'any' | 'nearest',
     members: MemberStreams,
-    cluster: FollowedCluster,
+    updater: TopologyUpdater,
     clock: Clock,
     random: () => number,
   ) {
     this.#policy = policy
     this.#members = members
-    this.#cluster = cluster
+    this.#updater = updater
     this.#clock = clock
     this.#turn = Math.floor(random() * 2 ** 16)
   }
@@ -66,8 +66,6 @@ export class ReadReplicas {
    *   serve.
    */
   candidates(main: NodeStream): readonly NodeStream[] {
-    // The fallback must be the leader: another node may not have the revision of a scan that started elsewhere.
-    if (!main.serving) return [main]
     this.#members.open()
     const now = this.#clock.now()
     const usable = [...this.#members.streams].filter((stream) => this.#isUsable(stream, now))
@@ -83,7 +81,7 @@ export class ReadReplicas {
 
   /** False if the node has turned out to belong to another cluster since its first hello. */
   isMember({ hello }: NodeStream): boolean {
-    return hello !== undefined && kinshipOf(hello, this.#cluster.ids) === 'same'
+    return hello !== undefined && kinshipOf(hello, this.#updater.cluster.ids) === 'same'
   }
 
   /**
@@ -104,13 +102,14 @@ export class ReadReplicas {
     if (trips.samplesMs.push(this.#clock.now() - trips.sentAt) > SAMPLES) trips.samplesMs.shift()
   }
 
-  /**
-   * A member without a leader would refuse linearizable reads, and its stale reads would fall further and further
-   * behind.
-   */
+  /** A member that is stale or has no leader would refuse linearizable reads, and its stale reads would fall behind. */
   #isUsable(stream: NodeStream, now: number): boolean {
-    const { hello } = stream
+    const { hello, target } = stream
+    const { topology } = this.#updater
     if (hello?.leader === undefined || stream.congested || !this.isMember(stream)) return false
+    // The topology may have a newer hello, unless that came from another node behind a load balancer.
+    const isOtherNode = topology.get(target.endpoint).hello?.nodeId !== hello.nodeId
+    if (isOtherNode ? hello.isStale : topology.isAvoided(target.endpoint)) return false
     return (this.#avoidedUntil.get(hello.nodeId) ?? 0) <= now
   }
 

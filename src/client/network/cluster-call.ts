@@ -6,36 +6,15 @@ import {
   UnauthenticatedError,
   UnavailableError,
 } from '../../common/errors.ts'
-import type { ServerHello } from '../../wire/exchange/frames.ts'
 import { mayBeSame } from '../../wire/admin/kinship.ts'
-import { MAX_BALANCED_ATTEMPTS } from '../dispatch/addresses.ts'
 import { requestHello } from '../dispatch/node-stream.ts'
+import { SearchDriver, type SearchOwner } from '../search/driver.ts'
+import { type Attempt, MAX_BALANCED_ATTEMPTS, type Target } from '../search/search.ts'
+import { HEAD_START_MS, LEADER_SEARCH_MS, RACE_AFTER_MS, RETRY_MS } from '../search/timing.ts'
+import { type Hello, isCurrent, Topology } from '../search/topology.ts'
 import { UnknownMethodError } from './refusals.ts'
 import type { Connector } from './runtime.ts'
 import { UnreachedError } from './unary-call.ts'
-
-/** How long an endpoint has for its hello before the next one is probed as well, in milliseconds. */
-const HEAD_START_MS = 250
-
-/** How long a node has for a read before the next one gets it as well, in milliseconds. */
-const RACE_AFTER_MS = 500
-
-/**
- * How long a write waits for a silent endpoint if no other is the leader, in milliseconds. Until their election
- * timeout, followers would forward it to a paused leader, which leaves its outcome unknown.
- */
-const LEADER_SEARCH_MS = 2000
-
-/** The pause before an endpoint is probed again, in milliseconds. */
-const RETRY_MS = 100
-
-/** So few endpoints may be load balancers, where the next connection reaches another node. */
-export const MAX_BALANCERS = 2
-
-export type Hello = Pick<
-  ServerHello,
-  'clusterId' | 'hasNoRateLimits' | 'identity' | 'isStale' | 'leader' | 'nodeId'
->
 
 export interface CallRuntime {
   readonly clock: Clock
@@ -75,11 +54,11 @@ export interface ClusterCall<Response> {
  *
  * Endpoints are first probed for their hello, so a silent one costs little time and never gets the request. A node
  * that is not current is the last resort. Reads are raced. A write is at one node at a time, which has the rest of the
- * timeout, and goes to another only if it was certainly not executed. If there are only one or two endpoints, silent
- * probes and reads are repeated on new connections, as are requests that a node cannot serve.
+ * timeout, and goes to another only if it was certainly not executed. If an endpoint may be a load balancer, silent
+ * reads are repeated on new connections, as are requests that a node cannot serve.
  */
 export function callCluster<Response>(runtime: CallRuntime, call: ClusterCall<Response>): Promise<Response> {
-  return new EndpointSearch(runtime, call).run()
+  return new RunningCall(runtime, call).run()
 }
 
 /** @param anonymous must not send credentials */
@@ -94,275 +73,299 @@ export function callRuntime(anonymous: Pick<Connector, 'connect'>, clock: Clock)
   }
 }
 
-/** After an error, an endpoint is `resting` if it will be tried again, and otherwise `failed`. */
-type Stage = 'new' | 'probing' | 'ready' | 'sending' | 'resting' | 'failed'
-
 /** What a probe has shown, best first. */
 const Rank = Object.freeze({ Preferred: 0, Current: 1, NotCurrent: 2, NoHello: 3 })
 
 interface Candidate {
   readonly endpoint: string
-  /** True if an earlier candidate has the same endpoint. */
-  readonly isRepeat: boolean
-  stage: Stage
-  /** When the stage began. */
-  since: number
+  /** `open` needs a probe, `ready` has had one, and `spent` gets no further request. */
+  stage: 'open' | 'ready' | 'spent'
+  probedAt: number
   rank: number
-  hello?: Hello
-  isAccepted?: boolean
   error?: BalsaError
-  /** Cancels the probe or request in progress. */
-  pending?: AbortController | undefined
+  /** True once a probe has overtaken a silent one. A single node responds to them in order. */
+  hasOvertaken?: boolean
+  /** True once a node there has begun a costly read. */
+  hasAccepted?: boolean
 }
 
-class EndpointSearch<Response> {
+interface Request {
+  readonly candidate: Candidate
+  readonly rank: number
+  readonly sentAt: number
+  readonly abort: AbortController
+  /** `repeat` is a read that has gone to a load balancer again, and not been accepted yet. */
+  stage: 'first' | 'repeat' | 'accepted'
+}
+
+class RunningCall<Response> implements SearchOwner {
   readonly #runtime: CallRuntime
   readonly #call: ClusterCall<Response>
-  readonly #endpoints: readonly string[]
-  readonly #candidates: Candidate[] = []
-  readonly #startedAt: number
+  readonly #topology: Topology
+  readonly #driver: SearchDriver
+  readonly #candidates: readonly Candidate[]
+  readonly #requests = new Set<Request>()
   readonly #deadline: number
+  /** The requests, and the probes that have not led to one, since the last retry. */
+  #tries = 0
   #outcome: { readonly response: Response } | { readonly error: unknown } | undefined
   #wake = (): void => {}
 
   constructor(runtime: CallRuntime, call: ClusterCall<Response>) {
     this.#runtime = runtime
     this.#call = call
-    this.#startedAt = runtime.clock.now()
-    this.#deadline = this.#startedAt + call.timeoutMs
-    this.#endpoints = [...new Set(call.endpoints)]
-    for (const endpoint of this.#endpoints) this.#add(endpoint)
+    this.#topology = new Topology([...new Set(call.endpoints)])
+    this.#driver = new SearchDriver(this.#topology, runtime.clock, this)
+    this.#deadline = runtime.clock.now() + call.timeoutMs
+    const untried = { stage: 'open', probedAt: -1, rank: Rank.Preferred } as const
+    this.#candidates = this.#topology.configured.map((endpoint) => ({ endpoint, ...untried }))
   }
 
   async run(): Promise<Response> {
     const { clock } = this.#runtime
-    const { signal } = this.#call
     const wake = (): void => this.#wake()
-    signal?.addEventListener('abort', wake)
+    this.#call.signal?.addEventListener('abort', wake)
     try {
-      for (let now = this.#startedAt; this.#outcome === undefined; now = clock.now()) {
-        const nextAt = this.#step(now)
-        if (nextAt <= now) continue
-        let timer: Timer | undefined
+      for (let now = clock.now(); this.#outcome === undefined; now = clock.now()) {
+        this.#step(now)
+        const wakeAt = Math.min(...[this.#raceAt, this.#deadline].filter((at) => at > now))
         // If this process was stalled, a response may have arrived already. Handle that first.
-        if (nextAt < Infinity) timer = clock.after(Math.ceil(nextAt - now), () => clock.soon(wake))
+        const timer =
+          wakeAt < Infinity ? clock.after(Math.ceil(wakeAt - now), () => clock.soon(wake)) : undefined
         await new Promise<void>((resolve) => (this.#wake = resolve))
         timer?.cancel()
       }
       if ('error' in this.#outcome) throw this.#outcome.error
       return this.#outcome.response
     } finally {
-      signal?.removeEventListener('abort', wake)
-      for (const { pending } of this.#candidates) pending?.abort()
+      this.#call.signal?.removeEventListener('abort', wake)
+      this.#driver.notify({ type: 'cancel' })
+      for (const { abort } of this.#requests) abort.abort()
     }
   }
 
-  /** Starts what is due, and returns the time of the next step. Throws if the call has failed. */
-  #step(now: number): number {
-    const { isWrite, raceAfterMs = RACE_AFTER_MS, signal } = this.#call
-    const isSending = this.#in('sending').length > 0
-    if (signal?.aborted) {
-      const outcomeUnknown = isWrite && isSending
-      throw new AbortedError('the call was aborted', { cause: signal.reason, outcomeUnknown })
-    }
-    const isOver = now >= this.#deadline || this.#candidates.every(({ stage }) => stage === 'failed')
-    if (isSending && isWrite) return Infinity
-    // A read may have a timeout of its own, which repeating it must not extend.
-    if (isOver && this.#in('sending').some(({ isAccepted, isRepeat }) => isAccepted || !isRepeat))
-      return Infinity
-    if (isOver) throw this.#bestError()
-    const raceAt = this.#lastEntered('sending') + this.#share(raceAfterMs)
-    const nextAt = now < raceAt ? raceAt : this.#tryNext(now)
-    return nextAt <= now ? now : Math.min(this.#deadline, nextAt, this.#redial(now))
+  /** Starts what is due. Throws if the call has failed. */
+  #step(now: number): void {
+    const { isWrite, signal } = this.#call
+    const isSending = this.#requests.size > 0
+    if (signal?.aborted)
+      throw new AbortedError('the call was aborted', {
+        cause: signal.reason,
+        outcomeUnknown: isWrite && isSending,
+      })
+    // A request has a timeout of its own, which repeating a read must not extend.
+    const isLate = now >= this.#deadline && [...this.#requests].every(({ stage }) => stage === 'repeat')
+    if (isLate || (!isSending && this.#candidates.every(({ stage }) => stage === 'spent')))
+      throw this.#bestError()
+    const best = this.#best
+    if (best?.rank === Rank.Preferred && this.isNeeded(now)) this.#send(best)
+    this.#driver.step()
   }
 
-  /** Tries a silent endpoint on another connection, or returns when that is due. */
-  #redial(now: number): number {
-    const pending = this.#in('probing', 'sending')
-    if (!this.#mayRedial || pending.length === 0) return Infinity
-    const { raceAfterMs = RACE_AFTER_MS } = this.#call
-    const dueAt = Math.max(
-      ...pending.map(({ isAccepted, since }) => since + (isAccepted ? raceAfterMs : RACE_AFTER_MS)),
-    )
-    if (now < dueAt) return dueAt
-    this.#probe(this.#add(this.#endpoints[this.#candidates.length % this.#endpoints.length]!), now)
-    return now
+  // ---- the search ----
+
+  isNeeded(now: number): boolean {
+    // A retry just before the deadline would only replace a clear refusal with an unknown outcome.
+    const isRetrying = this.#candidates.some(({ error, stage }) => error !== undefined && stage !== 'spent')
+    const endsAt = this.#deadline - (isRetrying ? this.headStartMs() : 0)
+    return this.#outcome === undefined && now >= this.#raceAt && now < endsAt
   }
 
-  get #mayRedial(): boolean {
-    return this.#endpoints.length <= MAX_BALANCERS && this.#candidates.length < MAX_BALANCED_ATTEMPTS
+  round(): Target[] {
+    return this.#candidates
+      .filter(({ stage }) => stage === 'open' || (stage === 'ready' && this.#seeksLeader))
+      .sort((one, other) => one.probedAt - other.probedAt)
+      .map(({ endpoint }) => ({ endpoint }))
   }
 
-  #add(endpoint: string): Candidate {
-    const since = this.#runtime.clock.now()
-    const isRepeat = this.#candidates.length >= this.#endpoints.length
-    const candidate: Candidate = { endpoint, isRepeat, stage: 'new', since, rank: Rank.Preferred }
-    this.#candidates.push(candidate)
-    return candidate
+  pauseMs(): number {
+    return RETRY_MS
   }
 
-  #tryNext(now: number): number {
-    const { isWrite, timeoutMs } = this.#call
-    const [best] = this.#in('ready').sort((one, other) => one.rank - other.rank)
-    if (best?.rank === Rank.Preferred) {
-      this.#send(best, now)
-      return now
-    }
-    const headStartEnd = this.#lastEntered('probing') + this.#share(HEAD_START_MS)
-    if (now < headStartEnd) return headStartEnd
-    const searchEnd = this.#startedAt + Math.min(LEADER_SEARCH_MS, timeoutMs / 2)
-    const seeksLeader = isWrite && now < searchEnd && this.#in('probing').length > 0
-    const [untried] = this.#in('new')
-    if (untried !== undefined) this.#probe(untried, now)
-    else if (seeksLeader) return Math.min(searchEnd, this.#probeAgain(this.#in('ready', 'resting'), now))
-    else if (best !== undefined && this.#maySettleFor(best)) this.#send(best, now)
-    else return this.#probeAgain(this.#in('resting'), now)
-    return now
+  headStartMs(): number {
+    return this.#share(HEAD_START_MS)
   }
 
-  #maySettleFor({ rank }: Candidate): boolean {
+  dial(attempt: Attempt): () => void {
+    const { endpoint, startedAt } = attempt
+    const candidate = this.#candidates.find((each) => each.endpoint === endpoint)!
+    const abort = new AbortController()
+    const hasNoChoice = this.#candidates.length === 1 && this.#call.verify === undefined
+    const probe =
+      hasNoChoice && !this.#mayWasteRequest(candidate)
+        ? Promise.resolve(undefined)
+        : this.#runtime.identify(endpoint, Math.ceil(this.#deadline - startedAt), abort.signal)
+    probe
+      .then((hello) => abort.signal.aborted || this.#probed(candidate, attempt, hello))
+      .catch((error: unknown) => (this.#outcome ??= { error }))
+      .finally(() => this.#wake())
+    return () => abort.abort()
+  }
+
+  /** Settles for a node that is not preferred. */
+  roundEnded(): void {
+    const best = this.#best
     // A worse node must not win a race: one that is cut off quickly reports on itself alone.
-    if (!this.#call.isWrite) return this.#in('sending').every((other) => other.rank >= rank)
-    // A proxy without a backend may drop the connection, which would leave the outcome unknown.
-    return rank < Rank.NoHello || this.#in('resting').every((other) => other.rank === Rank.NoHello)
+    if (best === undefined || this.#seeksLeader || [...this.#requests].some(({ rank }) => rank < best.rank))
+      return
+    this.#send(best)
+    this.#runtime.clock.soon(() => this.#wake())
   }
 
-  /** Probes the candidate that has waited the longest, or returns when that is due. */
-  #probeAgain(candidates: Candidate[], now: number): number {
-    const [next] = candidates.sort((one, other) => one.since - other.since)
-    // An attempt just before the deadline would only replace a clear refusal with an unknown outcome.
-    if (next === undefined || this.#deadline - now < this.#share(HEAD_START_MS)) return Infinity
-    if (now < next.since + RETRY_MS) return next.since + RETRY_MS
-    this.#probe(next, now)
-    return now
-  }
-
-  #probe(candidate: Candidate, now: number): void {
-    const hasNoChoice = this.#endpoints.length === 1 && this.#call.verify === undefined
-    if (hasNoChoice && !this.#mayWasteRequest(candidate)) return this.#send(candidate, now)
-    this.#enter(candidate, 'probing')
-    candidate.pending = new AbortController()
-    this.#runtime
-      .identify(candidate.endpoint, Math.ceil(this.#deadline - now), candidate.pending.signal)
-      .then((hello) => this.#probed(candidate, hello))
-      .catch((error: unknown) => this.#failed(candidate, error))
-  }
-
-  #probed(candidate: Candidate, hello: Hello | Error): void {
+  /** @param hello undefined if the endpoint needs no probe */
+  #probed(candidate: Candidate, attempt: Attempt, hello: Hello | Error | undefined): void {
     const { isWrite, prefers = isWrite ? isLeader : isCurrent, verify } = this.#call
-    const { endpoint } = candidate
-    const objection = verify?.(endpoint, hello) ?? (isWrite ? this.#riskOfWrite(endpoint, hello) : undefined)
-    if (objection !== undefined) return this.#failed(candidate, new UnreachedError(objection))
+    const { endpoint, startedAt } = attempt
+    const now = (candidate.probedAt = this.#runtime.clock.now())
+    const overtaken = this.#driver.notify({ type: hello instanceof Error ? 'failed' : 'responded', attempt })
+    if (candidate.stage === 'spent') return
+    const objection = hello && (verify?.(endpoint, hello) ?? this.#riskOfWrite(endpoint, hello))
+    if (objection !== undefined) return this.#failed(candidate, new UnreachedError(objection), candidate.rank)
     // A proxy may refuse only the anonymous probe. If the request fails too, its error is the more precise one.
     if (hello instanceof Error) candidate.rank = Rank.NoHello
-    else {
-      candidate.hello = hello
+    else if (hello !== undefined) {
+      this.#topology.observeHello(endpoint, hello, now, now - startedAt)
+      candidate.hasOvertaken ||= overtaken.length > 0
       candidate.rank = prefers(hello) ? Rank.Preferred : isCurrent(hello) ? Rank.Current : Rank.NotCurrent
     }
-    if (!this.#mayWasteRequest(candidate)) return this.#enter(candidate, 'ready')
-    this.#enter(candidate, 'failed')
-    if (this.#mayRedial && this.#in('sending').length === 0) this.#add(endpoint)
+    if (this.#mayWasteRequest(candidate)) this.#countTry(candidate)
+    else candidate.stage = 'ready'
+  }
+
+  get #best(): Candidate | undefined {
+    const ready = this.#candidates.filter(({ stage }) => stage === 'ready')
+    return ready.sort((one, other) => one.rank - other.rank || one.probedAt - other.probedAt)[0]
+  }
+
+  /** True while a write should rather wait, because a silent endpoint may be the leader. */
+  get #seeksLeader(): boolean {
+    const { isWrite, timeoutMs } = this.#call
+    const searchEnd = this.#deadline - timeoutMs + Math.min(LEADER_SEARCH_MS, timeoutMs / 2)
+    const isSilent = this.#candidates.some(({ stage }) => stage === 'open')
+    return (
+      isWrite && isSilent && this.#driver.search.pending.length > 0 && this.#runtime.clock.now() < searchEnd
+    )
   }
 
   /**
    * True if the endpoint may be a single node that has already accepted this costly read, or that is still working on it
    * and would count a copy against a rate limit.
    */
-  #mayWasteRequest({ endpoint }: Candidate): boolean {
-    const siblings = this.#candidates.filter((each) => each.endpoint === endpoint)
-    const ids = new Set(siblings.flatMap(({ hello }) => hello?.nodeId ?? []))
-    // A single node responds to probes in order.
-    const silent = siblings.findIndex(({ hello, stage }) => stage === 'probing' && hello === undefined)
-    if (ids.size > 1 || (silent >= 0 && siblings.slice(silent).some(({ hello }) => hello))) return false
-    if (siblings.some(({ isAccepted }) => isAccepted)) return true
+  #mayWasteRequest(candidate: Candidate): boolean {
+    const { endpoint, hasAccepted, hasOvertaken, rank } = candidate
+    const { hello, isBalancer } = this.#topology.get(endpoint)
+    if (hasOvertaken || isBalancer) return false
     // Nothing can be learned from a proxy that refuses probes.
-    const isExempt = siblings.some(({ hello, rank }) => hello?.hasNoRateLimits || rank === Rank.NoHello)
-    return !isExempt && siblings.some(({ stage }) => stage === 'sending')
+    const isExempt =
+      (hello?.hasNoRateLimits || rank === Rank.NoHello) && this.#topology.mayBeBalancer(endpoint)
+    return (
+      hasAccepted || (!isExempt && [...this.#requests].some((request) => request.candidate === candidate))
+    )
   }
 
   /** The search for a leader must not take a write to another cluster. */
   #riskOfWrite(endpoint: string, hello: Hello | Error): string | undefined {
-    const first = this.#candidates.find((each) => each.hello !== undefined || each.endpoint === endpoint)
-    if (hello instanceof Error || first?.hello === undefined || mayBeSame(first.hello, hello))
+    const first = this.#topology.configured.find(
+      (each) => each === endpoint || this.#topology.get(each).hello,
+    )!
+    const expected = this.#topology.get(first).hello
+    if (!this.#call.isWrite || hello instanceof Error || !expected || mayBeSame(expected, hello))
       return undefined
-    return `${endpoint} belongs to another cluster than ${first.endpoint}`
+    return `${endpoint} belongs to another cluster than ${first}`
   }
 
-  #send(candidate: Candidate, now: number): void {
-    this.#enter(candidate, 'sending')
-    candidate.pending = new AbortController()
-    const accepted = (): void => void (candidate.isAccepted = true)
-    this.#call
-      .send(candidate.endpoint, Math.round(this.#deadline - now), candidate.pending.signal, accepted)
+  // ---- requests ----
+
+  /** When another node may get the request as well. A write is at one node at a time. */
+  get #raceAt(): number {
+    const { isWrite, raceAfterMs = RACE_AFTER_MS } = this.#call
+    const raceAt = ({ candidate, sentAt, stage }: Request): number => {
+      const mayBeLost = stage !== 'accepted' && this.#topology.mayBeBalancer(candidate.endpoint)
+      return isWrite ? Infinity : sentAt + this.#share(mayBeLost ? RACE_AFTER_MS : raceAfterMs)
+    }
+    return Math.max(...Array.from(this.#requests, raceAt))
+  }
+
+  #send(candidate: Candidate): void {
+    const { clock } = this.#runtime
+    const { isWrite, send } = this.#call
+    const { endpoint, rank } = candidate
+    const stage = !isWrite && this.#tries >= this.#candidates.length ? 'repeat' : 'first'
+    const request: Request = { candidate, rank, sentAt: clock.now(), abort: new AbortController(), stage }
+    const accepted = (): void => {
+      request.stage = 'accepted'
+      candidate.hasAccepted = true
+    }
+    this.#requests.add(request)
+    this.#countTry(candidate)
+    // The winner is not canceled, because its response may be a stream.
+    void send(endpoint, Math.round(this.#deadline - request.sentAt), request.abort.signal, accepted)
       .then(
         (response) => {
-          // The winner is not canceled, because its response may be a stream.
-          if (this.#outcome === undefined) candidate.pending = undefined
+          if (this.#outcome === undefined) this.#requests.delete(request)
           this.#outcome ??= { response }
-          this.#wake()
         },
-        (error: unknown) => this.#failed(candidate, error),
+        (error: unknown) => {
+          this.#requests.delete(request)
+          this.#failed(candidate, error, rank, clock.now() - request.sentAt < RACE_AFTER_MS)
+        },
       )
+      .finally(() => this.#wake())
   }
 
-  #failed(candidate: Candidate, error: unknown): void {
+  #failed(candidate: Candidate, error: unknown, rank: number, wasQuick = false): void {
     const { isWrite, retries } = this.#call
-    const wasCurrent = candidate.rank <= Rank.Current
-    const wasQuick = this.#runtime.clock.now() - candidate.since < RACE_AFTER_MS
-    this.#enter(candidate, 'failed')
     if (!(error instanceof BalsaError) || error.outcomeUnknown || error instanceof UnauthenticatedError) {
       this.#outcome ??= { error }
       return
     }
-    candidate.error = error
+    const wasCurrent = rank <= Rank.Current
     // A single endpoint is not probed. A node without a leader refuses a write quickly.
-    const mayBeBadLuck = isNodeUnavailable(error) && (!isWrite || (wasQuick && this.#endpoints.length === 1))
-    if (retries?.(error, wasCurrent)) this.#enter(candidate, 'resting')
-    else if (mayBeBadLuck && this.#mayRedial) this.#add(candidate.endpoint)
-    // The leader has refused, and would do so again through any other node.
-    else if (isWrite && wasCurrent && !concernsOneNode(error)) this.#outcome ??= { error }
+    const mayBeBadLuck = isNodeUnavailable(error) && (!isWrite || (wasQuick && this.#candidates.length === 1))
+    candidate.error = error
+    candidate.stage = 'open'
+    if (retries?.(error, wasCurrent)) {
+      this.#tries = 0
+      this.#driver.notify({ type: 'backOff' })
+    } else if (!mayBeBadLuck || !this.#mayRepeat(candidate)) {
+      candidate.stage = 'spent'
+      // The leader has refused, and would do so again through any other node.
+      if (isWrite && wasCurrent && !concernsOneNode(error)) this.#outcome ??= { error }
+    }
+  }
+
+  /** The next try, if one is needed, starts a new round without a pause. */
+  #countTry(candidate: Candidate): void {
+    this.#tries++
+    this.#driver.notify({ type: 'stop' })
+    candidate.stage = !this.#call.isWrite && this.#mayRepeat(candidate) ? 'open' : 'spent'
+  }
+
+  #mayRepeat({ endpoint }: Candidate): boolean {
+    return this.#tries < MAX_BALANCED_ATTEMPTS && this.#topology.mayBeBalancer(endpoint)
   }
 
   /** The most informative error comes from the best node that has responded. */
   #bestError(): BalsaError {
-    const reached = this.#candidates.filter(({ error }) => error && !(error instanceof UnreachedError))
+    const failed = this.#candidates.filter(({ error }) => error !== undefined)
+    const reached = failed.filter(({ error }) => !(error instanceof UnreachedError))
     const bestRank = Math.min(...reached.map(({ rank }) => rank))
     const errors = reached.filter(({ rank }) => rank === bestRank).map(({ error }) => error)
-    const endpoints = this.#endpoints.join(', ')
+    const endpoints = this.#topology.configured.join(', ')
     if (endpoints === '') return new UnavailableError('no endpoints specified')
     return (
       errors.find((error) => !(error instanceof UnavailableError || error instanceof UnknownMethodError)) ??
       errors.find((error) => error instanceof UnavailableError) ??
       // An endpoint that is down may run a newer release, so a missing method does not outrank it.
-      this.#in('resting')[0]?.error ??
-      this.#candidates.find(({ error }) => error !== undefined)?.error ??
+      (failed.find(({ stage }) => stage !== 'spent') ?? failed[0])?.error ??
       new UnreachedError(`${endpoints}: no response within ${this.#call.timeoutMs} ms`)
     )
   }
 
-  #enter(candidate: Candidate, stage: Stage): void {
-    candidate.stage = stage
-    candidate.since = this.#runtime.clock.now()
-    candidate.pending = undefined
-    this.#wake()
-  }
-
-  #in(...stages: Stage[]): Candidate[] {
-    return this.#candidates.filter(({ stage }) => stages.includes(stage))
-  }
-
-  #lastEntered(stage: Stage): number {
-    return Math.max(...this.#in(stage).map(({ since }) => since))
-  }
-
   /** Shortens a wait, so that the last endpoint still has half of a short timeout. */
   #share(waitMs: number): number {
-    return Math.min(waitMs, this.#call.timeoutMs / (2 * this.#endpoints.length))
+    return Math.min(waitMs, this.#call.timeoutMs / (2 * this.#candidates.length))
   }
-}
-
-function isCurrent({ isStale, leader }: Hello): boolean {
-  return leader !== undefined && isStale !== true
 }
 
 function isLeader(hello: Hello): boolean {

@@ -6,7 +6,7 @@ export const HAS_NO_RATE_LIMITS = Symbol.for('balsa.hasNoRateLimits')
 
 /** True if a node's hello says that the cluster has no rate limits. Unlike a request, a hello counts against none. */
 export function hasNoRateLimits(
-  { addresses, dispatcher, runtime }: ClientDeps,
+  { dispatcher, runtime, topology }: ClientDeps,
   timeoutMs: number,
   signal: AbortSignal | undefined,
 ): Promise<boolean> {
@@ -14,7 +14,7 @@ export function hasNoRateLimits(
   const probes = callRuntime(connector, clock)
   keepAlive?.begin()
   return callCluster(probes, {
-    endpoints: [dispatcher.leaderEndpoint ?? [], addresses.configured].flat(),
+    endpoints: [dispatcher.leaderEndpoint ?? [], topology.configured].flat(),
     timeoutMs,
     isWrite: false,
     signal,

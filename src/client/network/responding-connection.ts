@@ -1,13 +1,12 @@
-import type { Clock, Timer } from '../../common/clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import { DialedConnection, type DialOptions } from '../../rpc/dialed-connection.ts'
 import { Hosts } from '../../rpc/hosts.ts'
 import type { StreamStatus } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
-
-/** Delay before a silent address is dialed again in parallel, in milliseconds. */
-const REDIAL_MS = 500
-
-const MAX_CONNECTIONS = 8
+import { SearchDriver } from '../search/driver.ts'
+import { MAX_BALANCED_ATTEMPTS } from '../search/search.ts'
+import { HEAD_START_MS } from '../search/timing.ts'
+import { Topology } from '../search/topology.ts'
 
 interface DialListener {
   /** The connection closes with its last stream. */
@@ -28,34 +27,33 @@ export function dialUntilResponding(
   listener: DialListener,
 ): () => void {
   const hosts = options.hosts ?? new Hosts()
-  const pending = new Set<DialedConnection>()
-  let dials = 0
-  let timer: Timer | undefined
+  let dialsLeft = MAX_BALANCED_ATTEMPTS
   const cancel = (): void => {
-    timer?.cancel()
-    for (const connection of pending) {
-      pending.delete(connection)
-      connection.close()
-    }
+    dialsLeft = 0
+    driver.notify({ type: 'cancel' })
   }
-  const dial = (): void => {
-    const connection: DialedConnection = new DialedConnection(address, {
-      ...options,
-      hosts,
-      closeWhenIdle: true,
-    })
-    connection.onSettled = () => {
-      if (!pending.delete(connection)) return
-      // The others may only be slow, and the reason why this one exceeded a connection limit.
-      if (connection.isClosed && connection.failure.code === status.UNAVAILABLE && pending.size > 0) return
-      cancel()
-      if (!connection.isClosed) return listener.responded(connection)
-      const { failure } = connection
-      listener.failed(failure.code === status.UNAVAILABLE ? { ...failure, unprocessed: true } : failure)
-    }
-    pending.add(connection)
-    if (++dials < MAX_CONNECTIONS) timer = clock.after(REDIAL_MS, dial)
-  }
-  dial()
+  const driver: SearchDriver = new SearchDriver(new Topology([address]), clock, {
+    isNeeded: () => dialsLeft > 0,
+    round: () => [{ endpoint: address }],
+    pauseMs: () => HEAD_START_MS,
+    dial(attempt) {
+      dialsLeft--
+      const connection = new DialedConnection(address, { ...options, hosts, closeWhenIdle: true })
+      connection.onSettled = () => {
+        const { pending } = driver.search
+        if (!pending.includes(attempt)) return
+        const { failure, isClosed } = connection
+        const isUnavailable = isClosed && failure.code === status.UNAVAILABLE
+        driver.notify({ type: isClosed ? 'failed' : 'responded', attempt })
+        // The others may only be slow, and the reason why this one exceeded a connection limit.
+        if (isUnavailable && pending.length > 1) return driver.step()
+        cancel()
+        if (!isClosed) listener.responded(connection)
+        else listener.failed(isUnavailable ? { ...failure, unprocessed: true } : failure)
+      }
+      return () => connection.close()
+    },
+  })
+  driver.step()
   return cancel
 }

@@ -7,23 +7,19 @@ import { WireError } from '../../wire/encoding/protobuf.ts'
 import type { ClusterIds } from '../../wire/types.ts'
 import { type WatchRequest, watchRequest, type WatchResponse, watchResponse } from '../../wire/keys/watch.ts'
 import { refusesToken } from '../access/credentials.ts'
-import { type Addresses, HEAD_START_MS } from '../dispatch/addresses.ts'
-import type { FollowedCluster } from '../dispatch/followed-cluster.ts'
 import { nameError } from '../calls/promise.ts'
-import { refusalOf, Refusals } from '../network/refusals.ts'
+import { refusalOf } from '../network/refusals.ts'
 import { Backoff } from '../calls/retry.ts'
 import type { Runtime } from '../network/runtime.ts'
-
-/**
- * A working node responds to a new stream immediately, or within two seconds under a rate limit. The wait doubles with
- * each round, in case all nodes are busy.
- */
-const FIRST_RESPONSE_MS = 2500
+import { SearchDriver, type SearchOwner } from '../search/driver.ts'
+import type { Attempt, Target } from '../search/search.ts'
+import { FIRST_RESPONSE_MS, HEAD_START_MS } from '../search/timing.ts'
+import type { Outcome } from '../search/topology.ts'
+import type { TopologyUpdater } from '../search/updater.ts'
 
 /** A watch request, and the nodes that it can be sent to. */
 export interface FeedSource {
-  readonly cluster: FollowedCluster
-  readonly addresses: Addresses
+  readonly updater: TopologyUpdater
   readonly runtime: Runtime
   readonly request: WatchRequest
   /** Switch to another node after this many milliseconds of silence. */
@@ -42,10 +38,9 @@ interface FeedStreamEvents {
 }
 
 /** A stream to one node. */
-interface Attempt {
-  readonly endpoint: string
+interface NodeFeed {
+  readonly attempt: Attempt
   readonly stream: MessageStream
-  readonly openedAt: number
   /** The client's token when the stream was opened. */
   readonly token: string
   silenceTimer: Timer
@@ -56,33 +51,18 @@ interface Attempt {
 }
 
 /**
- * A watch stream to any node. If it breaks or is silent for too long, it resumes on another node where it left off.
- *
- * Addresses are tried one at a time, because each attempt counts against the client's limits. Attempts overlap only
- * where silence is to be expected: at a load balancer that has already failed once, and at a discovered address. The
- * first to get a regular response ends the others.
+ * A watch stream to any node. If it breaks or is silent for too long, it resumes on another node where it left off. Of
+ * several attempts, the first to get a regular response ends the others.
  */
-export class FeedStream {
+export class FeedStream implements SearchOwner {
+  readonly isPaced = true
   readonly #source: FeedSource
   readonly #events: FeedStreamEvents
   readonly #backoff: Backoff
-  readonly #refusals: Refusals
-  readonly #attempts = new Set<Attempt>()
-  /** The attempt that delivers the changes. While it is set, there is no other. */
-  #current: Attempt | undefined
-  /**
-   * The index of the configured address at which the next round starts. Initially random, to spread watches across
-   * all nodes.
-   */
-  #startIndex: number
-  #lastChosen: string | undefined
-  /** The number of addresses tried or skipped since the last response. */
-  #turns = 0
-  /** The addresses that have failed in this round. */
-  readonly #failed = new Set<string>()
-  #rounds = 0
-  /** Starts the next attempt. */
-  #retryTimer: Timer | undefined
+  readonly #driver: SearchDriver
+  readonly #feeds = new Set<NodeFeed>()
+  /** `resuming` follows any failure. While it is `streaming`, there is only one feed. */
+  #state: 'closed' | 'starting' | 'streaming' | 'resuming' = 'closed'
   /** When the latest attempt at each load balancer began. Its connection must not carry the next one. */
   readonly #triedAt = new Map<string, number>()
   /** The next revision to request. */
@@ -91,132 +71,114 @@ export class FeedStream {
   #tokenWait: { deadline: number } | undefined
 
   constructor(source: FeedSource, events: FeedStreamEvents) {
-    const { addresses, runtime, request } = source
+    const { request, runtime, updater } = source
     this.#source = source
     this.#events = events
     this.#revision = request.revision
     this.#backoff = new Backoff(runtime.random)
-    this.#refusals = new Refusals(addresses, runtime.clock)
-    this.#startIndex = Math.floor(runtime.random() * addresses.configured.length)
+    this.#driver = new SearchDriver(updater.topology, runtime.clock, this)
   }
 
   /** Opens the stream. It must be closed when this is called. */
   open(): void {
+    this.#state = 'starting'
     this.#triedAt.clear()
-    this.#dial(this.#nextEndpoint())
+    this.#driver.step()
   }
 
   /** Closes the stream. `open` resumes after the last response. */
   close(): void {
-    this.#cancelRetry()
-    for (const attempt of this.#attempts) this.#abandon(attempt)
+    this.#state = 'closed'
+    this.#keepOnly(undefined)
   }
 
-  #retry(): void {
-    const { addresses, runtime } = this.#source
-    const attempts = [...this.#attempts]
-    // A node that has responded is only waiting for a rate limit or a password check.
-    if (attempts.some(({ lastActivityAt }) => lastActivityAt !== undefined)) return
-    for (const { endpoint, openedAt } of attempts)
-      if (runtime.clock.now() - openedAt >= HEAD_START_MS) addresses.recordAttempt(endpoint, false)
-    for (let left = addresses.configured.length + addresses.discovered.length; left > 0; left--) {
-      const endpoint = this.#nextEndpoint()
-      const pending = attempts.filter((each) => each.endpoint === endpoint).map(({ openedAt }) => openedAt)
-      if (runtime.clock.now() < addresses.nextAttemptAt(endpoint, pending)) continue
-      this.#dial(endpoint)
-      if (addresses.configured.includes(endpoint) && !addresses.mayBeBalancer(endpoint)) return
-      if (!addresses.seemsUnreachable(endpoint)) break
-    }
-    this.#retryAfter(HEAD_START_MS)
+  // ---- the search ----
+
+  /** A node that has responded is only waiting for a rate limit or a password check. */
+  isNeeded(): boolean {
+    return this.#state !== 'closed' && [...this.#feeds].every((feed) => feed.lastActivityAt === undefined)
   }
 
-  #retryAfter(delayMs: number): void {
-    this.#cancelRetry()
-    this.#retryTimer = this.#source.runtime.clock.after(delayMs, () => {
-      this.#retryTimer = undefined
-      this.#retry()
-    })
+  round(): Target[] {
+    const { runtime, updater } = this.#source
+    return updater.topology.ranked(runtime.random()).map((endpoint) => ({ endpoint }))
   }
 
-  #cancelRetry(): void {
-    this.#retryTimer?.cancel()
-    this.#retryTimer = undefined
+  pauseMs(): number {
+    return this.#backoff.next()
   }
 
-  #nextEndpoint(): string {
-    const { addresses } = this.#source
-    const { configured, discovered } = addresses
-    const start = this.#startIndex % configured.length
-    const order = [...configured.slice(start), ...configured.slice(0, start), ...discovered]
-    // A slow node still accepts the watch that it has just ended.
-    const comesLast = (each: string): boolean => each === this.#lastChosen && !addresses.mayBeBalancer(each)
-    order.sort((a, b) => Number(comesLast(a)) - Number(comesLast(b)))
-    return order[this.#turns++ % order.length]!
+  /** Each attempt counts against a rate limit. If there may be one, they overlap only where silence is to be expected. */
+  headStartMs(endpoint: string): number {
+    const { cluster, topology } = this.#source.updater
+    const mayBeSilent = topology.mayBeBalancer(endpoint) || cluster.isLearned(endpoint)
+    const mayOverlap = topology.hasNoRateLimits || (this.#state === 'resuming' && mayBeSilent)
+    return Math.min(mayOverlap ? HEAD_START_MS + (topology.latencyMs ?? 0) : Infinity, FIRST_RESPONSE_MS)
   }
 
-  #dial(endpoint: string): void {
-    const { addresses, cluster, runtime, request, silenceMs } = this.#source
-    const { clock, connector } = runtime
-    const isOpen = (): boolean => this.#attempts.has(attempt)
+  dial(attempt: Attempt): () => void {
+    const { endpoint } = attempt
+    const { request, runtime, silenceMs, updater } = this.#source
+    const { cluster, topology } = updater
+    const isOpen = (): boolean => this.#feeds.has(feed)
     const listener = {
-      message: (bytes: Uint8Array) => isOpen() && this.#receive(attempt, bytes),
-      arriving: () => isOpen() && this.#recordActivity(attempt),
-      closed: (failure: StreamStatus | undefined) => isOpen() && this.#closed(attempt, failure),
+      message: (bytes: Uint8Array) => isOpen() && this.#receive(feed, bytes),
+      arriving: () => isOpen() && this.#recordActivity(feed),
+      closed: (failure: StreamStatus | undefined) => isOpen() && this.#closed(feed, failure),
     }
-    const firstResponseMs = Math.min(FIRST_RESPONSE_MS * 2 ** this.#rounds, silenceMs)
-    const attempt: Attempt = {
-      endpoint,
-      stream: connector.watch(endpoint, listener, this.#triedAt.get(endpoint)),
-      openedAt: clock.now(),
+    const timeoutMs = Math.min(topology.timeoutMs(endpoint, FIRST_RESPONSE_MS), silenceMs)
+    const feed: NodeFeed = {
+      attempt,
+      stream: runtime.connector.watch(endpoint, listener, this.#triedAt.get(endpoint)),
       token: runtime.renewal?.token ?? '',
-      silenceTimer: clock.after(firstResponseMs, () => this.#lost(attempt)),
+      silenceTimer: runtime.clock.after(timeoutMs, () => this.#lost(feed, 'timedOut')),
     }
-    this.#attempts.add(attempt)
-    if (addresses.mayBeBalancer(endpoint)) this.#triedAt.set(endpoint, attempt.openedAt)
-    attempt.stream.send(watchRequest.encode({ ...request, revision: this.#revision, clusterId: cluster.id }))
-    attempt.stream.end()
+    this.#feeds.add(feed)
+    if (topology.mayBeBalancer(endpoint)) this.#triedAt.set(endpoint, runtime.clock.now())
+    feed.stream.send(watchRequest.encode({ ...request, revision: this.#revision, clusterId: cluster.id }))
+    feed.stream.end()
+    return () => this.#abandon(feed)
   }
 
-  #receive(attempt: Attempt, bytes: Uint8Array): void {
-    this.#recordActivity(attempt)
+  exhausted(): void {
+    const { final } = this.#driver.search.errors
+    if (final !== undefined) this.#fail(final)
+  }
+
+  // ---- responses ----
+
+  #receive(feed: NodeFeed, bytes: Uint8Array): void {
+    this.#recordActivity(feed)
     let response: WatchResponse
     try {
       response = watchResponse.decode(bytes)
     } catch (error) {
       if (!(error instanceof WireError)) throw error
-      return this.#lost(attempt)
+      return this.#lost(feed, 'down')
     }
-    if (response.cluster !== undefined) return this.#handleClusterIds(attempt, response.cluster)
+    if (response.cluster !== undefined) return this.#handleClusterIds(feed, response.cluster)
     // Another node may have the keys of the token's issuer.
-    if (response.error?.code === 'UNAVAILABLE') return this.#lost(attempt)
+    if (response.error?.code === 'UNAVAILABLE') return this.#lost(feed, 'stale')
     if (response.error !== undefined) {
       const error = toError(response.error, { write: false })
-      if (refusesToken(error) && this.#requestToken(attempt.token)) this.#lost(attempt)
+      if (refusesToken(error) && this.#requestToken(feed.token)) this.#lost(feed, undefined)
       else this.#fail(nameError(error, 'watch'))
       return
     }
-    if (attempt !== this.#current) {
-      if (attempt.cluster !== undefined && !this.#source.cluster.follow(attempt.cluster))
-        return this.#lost(attempt)
-      this.#choose(attempt)
+    if (this.#state !== 'streaming') {
+      if (feed.cluster !== undefined && !this.#source.updater.cluster.follow(feed.cluster))
+        return this.#lost(feed, 'foreign')
+      this.#choose(feed)
     }
     this.#revision = this.#events.onResponse(response)
   }
 
-  #choose(attempt: Attempt): void {
-    this.#current = attempt
-    this.#lastChosen = attempt.endpoint
-    this.#cancelRetry()
-    for (const other of this.#attempts) if (other !== attempt) this.#abandon(other)
-    const { addresses } = this.#source
-    addresses.recordAttempt(attempt.endpoint, true)
+  #choose(feed: NodeFeed): void {
+    this.#state = 'streaming'
+    this.#keepOnly(feed)
+    this.#source.updater.observe(feed.attempt.endpoint, 'responding')
     this.#tokenWait = undefined
-    this.#refusals.end()
     this.#backoff.reset()
-    this.#startIndex = addresses.configured.indexOf(attempt.endpoint) + 1
-    this.#turns = 0
-    this.#rounds = 0
-    this.#failed.clear()
     this.#events.connected(true)
   }
 
@@ -236,35 +198,41 @@ export class FeedStream {
   }
 
   /** Handles the node's cluster ids, which it sends before anything else. */
-  #handleClusterIds(attempt: Attempt, cluster: ClusterIds): void {
-    const mismatch = this.#source.cluster.verify(attempt.endpoint, cluster)
+  #handleClusterIds(feed: NodeFeed, cluster: ClusterIds): void {
+    const { updater } = this.#source
+    const mismatch = updater.cluster.verify(feed.attempt.endpoint, cluster)
     // The client may have just switched to that cluster, which closes its watches.
-    if (!this.#attempts.has(attempt)) return
-    if (mismatch === undefined) attempt.cluster = cluster
-    else if (mismatch instanceof WrongClusterError) this.#fail(mismatch)
-    else this.#lost(attempt)
+    if (!this.#feeds.has(feed)) return
+    if (mismatch instanceof WrongClusterError) return this.#fail(mismatch)
+    if (mismatch !== undefined) return this.#lost(feed, 'foreign')
+    feed.cluster = cluster
+    updater.observe(feed.attempt.endpoint, 'responding')
+    updater.probe()
   }
 
   /** Restarts the silence timeout, after which the node is abandoned. A single timer is reused across messages. */
-  #recordActivity(attempt: Attempt): void {
-    const isFirst = attempt.lastActivityAt === undefined
-    attempt.lastActivityAt = this.#source.runtime.clock.now()
+  #recordActivity(feed: NodeFeed): void {
+    const isFirst = feed.lastActivityAt === undefined
+    feed.lastActivityAt = this.#source.runtime.clock.now()
     if (!isFirst) return
-    attempt.silenceTimer.cancel()
-    this.#checkSilence(attempt)
+    feed.silenceTimer.cancel()
+    this.#checkSilence(feed)
+    this.#driver.notify({ type: 'responded', attempt: feed.attempt })
+    this.#driver.step()
   }
 
-  #checkSilence(attempt: Attempt): void {
+  #checkSilence(feed: NodeFeed): void {
     const { runtime, silenceMs } = this.#source
-    const remainingMs = attempt.lastActivityAt! + silenceMs - runtime.clock.now()
-    if (remainingMs <= 0) return this.#lost(attempt)
-    attempt.silenceTimer = runtime.clock.after(remainingMs, () => this.#checkSilence(attempt))
+    const remainingMs = feed.lastActivityAt! + silenceMs - runtime.clock.now()
+    if (remainingMs <= 0) return this.#lost(feed, 'silent')
+    feed.silenceTimer = runtime.clock.after(remainingMs, () => this.#checkSilence(feed))
   }
 
-  #closed(attempt: Attempt, failure: StreamStatus | undefined): void {
-    if (failure?.code === status.INVALID_ARGUMENT)
+  #closed(feed: NodeFeed, failure: StreamStatus | undefined): void {
+    if (failure === undefined) this.#lost(feed, 'stale')
+    else if (failure.code === status.INVALID_ARGUMENT)
       this.#fail(new InvalidArgumentError(failure.details, { diagnosis: failure.diagnosis }))
-    else this.#lost(attempt, failure && refusalOf(attempt.endpoint, failure))
+    else this.#lost(feed, 'down', refusalOf(feed.attempt.endpoint, failure))
   }
 
   #fail(error: BalsaError): void {
@@ -272,33 +240,31 @@ export class FeedStream {
     this.#events.failed(error)
   }
 
-  #abandon(attempt: Attempt): void {
-    this.#attempts.delete(attempt)
-    attempt.silenceTimer.cancel()
-    attempt.stream.abort()
-    if (attempt === this.#current) this.#current = undefined
+  #keepOnly(kept: NodeFeed | undefined): void {
+    this.#driver.notify({ type: 'cancel' })
+    for (const feed of this.#feeds) if (feed !== kept) this.#abandon(feed)
+  }
+
+  #abandon(feed: NodeFeed): void {
+    this.#feeds.delete(feed)
+    feed.silenceTimer.cancel()
+    feed.stream.abort()
   }
 
   /**
-   * Tries another node after a backoff, unless all of them refuse.
+   * Tries another node after a backoff.
    *
-   * @param refusal the error, if this node refused
+   * @param outcome undefined if the node is not to blame
+   * @param error set if it would recur
    */
-  #lost(attempt: Attempt, refusal?: BalsaError): void {
-    const { addresses } = this.#source
-    const { endpoint } = attempt
-    const wasAwaited = !addresses.seemsUnreachable(endpoint)
-    if (attempt !== this.#current) this.#failed.add(endpoint)
-    this.#abandon(attempt)
-    addresses.recordAttempt(endpoint, attempt.cluster !== undefined)
-    this.#refusals.add(endpoint, refusal)
-    if ([...addresses.configured, ...addresses.discovered].every((each) => this.#failed.has(each))) {
-      this.#rounds++
-      this.#failed.clear()
-      const { final } = this.#refusals
-      if (final !== undefined) return this.#fail(final)
-    }
-    if (wasAwaited || this.#retryTimer === undefined) this.#retryAfter(this.#backoff.next())
+  #lost(feed: NodeFeed, outcome: Outcome | undefined, error?: BalsaError): void {
+    const { attempt } = feed
+    this.#state = 'resuming'
+    this.#abandon(feed)
+    if (outcome !== undefined) this.#source.updater.observe(attempt.endpoint, outcome)
+    this.#driver.notify({ type: 'failed', attempt, error })
+    this.#driver.notify({ type: 'backOff' })
     this.#events.connected(false)
+    this.#driver.step()
   }
 }

@@ -9,8 +9,8 @@ import { type KeyRange, WHOLE_RANGE } from '../../wire/keys/range.ts'
 import type { ReadResult } from '../../wire/keys/reads.ts'
 import { checkOptions, checkRevision, checkSignal, checkTimeout } from '../calls/arguments.ts'
 import { promiseOf } from '../calls/promise.ts'
-import type { Addresses } from '../dispatch/addresses.ts'
-import { EndpointCheck, type FollowedCluster } from '../dispatch/followed-cluster.ts'
+import type { TopologyUpdater } from '../search/updater.ts'
+import { EndpointCheck } from '../dispatch/followed-cluster.ts'
 import type { Runtime } from '../network/runtime.ts'
 import type { Requests } from '../calls/requests.ts'
 import type { Namespace } from '../calls/namespace.ts'
@@ -54,8 +54,7 @@ export const TOKEN_WAIT = Symbol('tokenWaitMs')
 
 /** A client's open watches. */
 export class OpenWatches {
-  readonly #cluster: FollowedCluster
-  readonly #addresses: Addresses
+  readonly #updater: TopologyUpdater
   readonly #endpointCheck: EndpointCheck
   readonly #runtime: Runtime
   readonly #requests: Requests
@@ -63,10 +62,10 @@ export class OpenWatches {
   /** The newest feed for each range that is watched from the current revision. */
   readonly #feeds = new Map<string, Feed>()
 
-  constructor(cluster: FollowedCluster, addresses: Addresses, runtime: Runtime, requests: Requests) {
-    this.#cluster = cluster
-    this.#addresses = addresses
-    this.#endpointCheck = new EndpointCheck(cluster, addresses.configured, runtime.connector, runtime.clock)
+  constructor(updater: TopologyUpdater, runtime: Runtime, requests: Requests) {
+    const { cluster, topology } = updater
+    this.#updater = updater
+    this.#endpointCheck = new EndpointCheck(cluster, topology, runtime.connector, runtime.clock)
     this.#runtime = runtime
     this.#requests = requests
     cluster.onRestored((reason) => {
@@ -156,8 +155,7 @@ export class OpenWatches {
 
   #newFeed(from: number, { range, previous, times, ...timeouts }: FeedSpec): Subscription {
     const request = { ...range, revision: from, previous, times }
-    const [cluster, addresses, runtime] = [this.#cluster, this.#addresses, this.#runtime]
-    return { from, feed: new Feed({ cluster, addresses, runtime, request, ...timeouts }) }
+    return { from, feed: new Feed({ updater: this.#updater, runtime: this.#runtime, request, ...timeouts }) }
   }
 }
 

@@ -24,7 +24,7 @@ export class ExchangeService {
     node.listen(new ForwardedStream(this.#host, node, () => this.#open.delete(node)))
   }
 
-  /** Call when the leader or the membership changes. */
+  /** Call when the leader or the membership changes, and when this node becomes stale or current. */
   clusterChanged(): void {
     for (const stream of this.#open.values()) stream?.clusterChanged()
   }
