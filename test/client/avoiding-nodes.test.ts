@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import type { BalsaClient } from '../../src/client/client.ts'
 import { status } from '../../src/rpc/status.ts'
 import { watchResponse } from '../../src/wire/keys/watch.ts'
-import { FakeCluster, type FakeNode, Outcome, warmCluster } from './support.ts'
+import { FakeCluster, FakeNode, Outcome, warmCluster } from './support.ts'
 
 const PROGRESS = watchResponse.encode({ revision: 1, events: [], error: undefined })
 
@@ -95,11 +95,50 @@ describe('a watch', () => {
   })
 })
 
+describe('a put', () => {
+  it('is forwarded by a current follower rather than a stale one', async () => {
+    const cluster = new FakeCluster()
+    cluster.elect(cluster.n1, 1, 'inside:1')
+    cluster.n2.isStale = true
+    const put = new Outcome(cluster.client({ endpoints: ['b:1', 'c:1'] }).put('k', 'v'))
+    await cluster.clock.advance(50)
+    assert.ok(put.value)
+    assert.deepEqual([cluster.n2.requests.length, cluster.n3.requests.length], [0, 2])
+  })
+
+  it("tries its other tunnels before the leader's advertised address", async () => {
+    const cluster = new FakeCluster()
+    const dropped = Object.assign(new FakeNode(cluster, '', ''), { silent: true })
+    for (const node of cluster.members) node.knownMembers = ['inside:1', 'inside:2', 'inside:3']
+    cluster.nodes.set('inside:3', dropped)
+    cluster.n3.helloMs = 5
+    cluster.elect(cluster.n3, 2, 'inside:3')
+    const put = new Outcome(cluster.client().put('k', 'v'))
+    await cluster.clock.advance(30)
+    assert.ok(put.value)
+  })
+
+  for (const fault of ['dead', 'paused'])
+    it(`follows the redirect of a node that is still stale, after the leader was ${fault}`, async () => {
+      const { cluster, clock, client, n1, n2, n3 } = await warmCluster()
+      if (fault === 'dead') n1.kill()
+      else n1.silent = true
+      cluster.elect(undefined, 1)
+      const put = new Outcome(client.put('k', 'v'))
+      await clock.advance(1500)
+      const [follower, leader] = n2.openStreams > 0 ? [n2, n3] : [n3, n2]
+      cluster.elect(leader, 2)
+      setStale(follower, true)
+      await clock.advance(10)
+      assert.ok(put.value)
+    })
+})
+
 describe('stale reads', () => {
   it('of a new client pass over a stale node', async () => {
     const cluster = new FakeCluster()
     cluster.n2.isStale = true
-    assert.deepEqual(await readers(cluster, cluster.client({ endpoints: ['b:1', 'c:1', 'a:1'] })), ['n3'])
+    assert.deepEqual(await readers(cluster, cluster.client({ endpoints: ['b:1', 'c:1', 'a:1'] })), ['n1'])
   })
 
   it('leave a node that becomes stale', async () => {
@@ -107,7 +146,7 @@ describe('stale reads', () => {
     const client = cluster.client({ endpoints: ['b:1', 'c:1', 'a:1'] })
     assert.deepEqual(await readers(cluster, client), ['n2'])
     setStale(cluster.n2, true)
-    await cluster.clock.advance(5)
+    await cluster.clock.advance(2)
     assert.deepEqual(await readers(cluster, client), ['n3'])
   })
 

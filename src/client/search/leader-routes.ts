@@ -18,7 +18,7 @@ export function roundOf(topology: Topology, random: number, suspect: Target | un
 
 /**
  * Returns the routes to a leader, to be tried before and after the rest of the round: the addresses at which it has
- * responded, its advertised address, and forwarding through `from`, the address that has named it.
+ * responded or may respond, its advertised address, and forwarding through `from`, the address that has named it.
  */
 export function routesTo(
   topology: Topology,
@@ -26,13 +26,16 @@ export function routesTo(
   from: string,
 ): { first: Target[]; last: Target[] } {
   const known = topology.addresses.filter((address) => topology.get(address).hello?.nodeId === leader.id)
-  const direct = Array.from(new Set([...known, leader.clientAddress || []].flat()), (endpoint) => ({
+  const likely = known.length > 0 ? known : topology.configured.filter((each) => topology.isUnexplored(each))
+  const direct = [...new Set([...likely, leader.clientAddress || []].flat())].map((endpoint) => ({
     endpoint,
   }))
-  const forwarded = repeated(topology, { endpoint: from, forward: true })
+  const { isBalancer, state } = topology.get(from)
+  // A stale node would hold the responses to writes. The next round starts at a better one.
+  const isPassedOver = state === 'stale' && !isBalancer && topology.hasGoodAddress
+  const forwarded = isPassedOver ? [] : repeated(topology, { endpoint: from, forward: true })
   // A silent leader may be unreachable only from here. The rest of a load balancer's round would reach it by chance.
-  const isRestFutile =
-    topology.get(from).isBalancer || known.some((address) => topology.get(address).state === 'silent')
+  const isRestFutile = isBalancer || known.some((address) => topology.get(address).state === 'silent')
   return isRestFutile ? { first: [...direct, ...forwarded], last: [] } : { first: direct, last: forwarded }
 }
 

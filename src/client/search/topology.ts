@@ -127,6 +127,13 @@ export class Topology {
     return !belongsToOneNode && mayHideNodes(this.configured.length, this.#memberCount)
   }
 
+  /** True for an untried endpoint that no node advertises, such as a tunnel. It may lead to any of them. */
+  isUnexplored(address: string): boolean {
+    const { origin, state } = this.get(address)
+    const isAlias = origin === 'configured' && this.#members.length > 0 && !this.#members.includes(address)
+    return isAlias && state === 'untried'
+  }
+
   /** A load balancer gets one attempt per member. */
   attemptsPerRound(address: string): number {
     return this.get(address).isBalancer ? this.#memberCount : 1
