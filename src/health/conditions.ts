@@ -1,5 +1,6 @@
 import { formatElapsed, formatMebibytes } from '../common/format.ts'
 import type { Finding, FindingKind } from './findings.ts'
+import { MISSING_NODE_ROWS } from './missing-status.ts'
 import { describeArchive, describeStandby } from './summaries.ts'
 
 /** A refusal or a slow write counts as a condition for this many milliseconds. */
@@ -56,20 +57,8 @@ const ROWS = {
     text: describeNoLeader,
     effect: 'Only stale reads work.',
   },
-  unreachable: {
-    shownIn: 'cluster',
-    text: ({ detail }) => (detail === undefined ? 'unreachable' : `unreachable: ${detail}`),
-    effect: 'The cluster tolerates one failure less.',
-    remedy:
-      'Check the log of each unreachable node, and restart it. If it is permanently lost, replace it: see `balsa help members`.',
-  },
-  connected: {
-    shownIn: 'health',
-    fails: 'state',
-    text: (finding) => `connected, but ${describeNotServing(finding)}`,
-    reason: describeNotServing,
-    effect: 'The node serves nothing until it is a member and has the data.',
-  },
+  unreachable: MISSING_NODE_ROWS.unreachable,
+  connected: MISSING_NODE_ROWS.connected,
   behind: {
     shownIn: 'conditions',
     fails: 'replication',
@@ -186,13 +175,7 @@ const ROWS = {
       'Stop the nodes of the one that you do not want, and start them with empty data directories and --join',
     effect: 'Clients may write to different clusters.',
   },
-  'other cluster': {
-    shownIn: 'cluster',
-    text: ({ node }) => `unreachable: ${node} belongs to another cluster`,
-    effect: 'The node is lost to this cluster.',
-    remedy:
-      'Decide which cluster to keep. Stop the nodes of the other one, and start them with empty data directories and `--join`: see `balsa help members`.',
-  },
+  'other cluster': MISSING_NODE_ROWS['other cluster'],
   'stray endpoint': {
     shownIn: 'cluster',
     text: describeStrayEndpoint,
@@ -273,21 +256,6 @@ function describeNoLeader({ peers }: Finding<'no leader'>): string {
   if (refused !== undefined) return `no leader is known; ${refused.id}: ${refused.refusal}`
   const connected = peers.filter((peer) => peer.connected).length
   return `no leader is known; ${connected} of ${peers.length} peers are connected`
-}
-
-function describeNotServing({ node, cause }: Finding<'connected'>): string {
-  switch (cause) {
-    case 'noData':
-      return `${node} does not have the cluster's data yet: use another node`
-    case 'notMember':
-      return `${node} is not a member of the cluster: use another node`
-    case 'statusRefused':
-      return 'does not report its status; it may be running an older version'
-    case 'notRelayed':
-      return `not reachable from here: add an address of ${node} to the endpoints`
-    case 'statusPending':
-      return 'has not responded yet'
-  }
 }
 
 function describeAlarm(alarm: Finding<'alarm'>): string {

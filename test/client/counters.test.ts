@@ -148,7 +148,13 @@ describe('increment', () => {
     await using old = await startLiveNode({}, undefined, Level.Encryption)
     await using early = new BalsaClient({ endpoints: [old.clientAddress], timeoutMs: 500 })
     await early.put('n', '1', { timeoutMs: 10_000 })
-    await assert.rejects(early.increment('n'), { outcomeUnknown: false, message: /a newer release/ })
+    // At a timeout, a retry may happen to be in flight. Right after a refusal, none is.
+    const refused = new AbortController()
+    early.once('disconnect', (reason) => refused.abort(reason))
+    const options = { signal: refused.signal, timeoutMs: 10_000 }
+    await assert.rejects(early.increment('n', 1, options), { outcomeUnknown: false })
+    assert.match(String(refused.signal.reason), /a newer release/)
+    await assert.rejects(early.increment('n'), /a newer release/)
   })
 })
 

@@ -1,9 +1,7 @@
 import type { ArchiveStatus } from '../../wire/recovery/archive.ts'
 import { type Clock, systemClock } from '../../common/clock.ts'
 import { InvalidArgumentError, UnavailableError } from '../../common/errors.ts'
-import { textOf } from '../../health/conditions.ts'
-import type { Finding } from '../../health/findings.ts'
-import { explainMissingStatus, type MissingStatus } from '../../health/missing-status.ts'
+import { explainMissingStatus, MISSING_NODE_ROWS, type MissingStatus } from '../../health/missing-status.ts'
 import { lagOf, leaderOf } from '../../health/progress.ts'
 import type { NodeActivity, PeerStatus, StatusResponse } from '../../wire/admin/cluster.ts'
 import { mayBeSame } from '../../wire/admin/kinship.ts'
@@ -186,7 +184,7 @@ type Report = StatusResponse & { readonly reportedBy?: string }
 /** Takes the place of the response of another cluster's node. It is never thrown. */
 class OtherClusterError extends UnavailableError {
   constructor(node: string) {
-    super(textOf({ kind: 'other cluster', node }))
+    super(MISSING_NODE_ROWS['other cluster'].text({ kind: 'other cluster', node }))
   }
 }
 
@@ -432,7 +430,10 @@ function unreachableStatus(
   cause: Error | MissingStatus,
 ): NodeStatus {
   const isForeign = cause instanceof OtherClusterError
-  const finding: Finding = cause instanceof Error ? { kind: 'unreachable', detail: cause.message } : cause
+  const finding: MissingStatus =
+    cause instanceof Error ? { kind: 'unreachable', detail: cause.message } : cause
+  const { connected, unreachable } = MISSING_NODE_ROWS
+  const text = finding.kind === 'connected' ? connected.text(finding) : unreachable.text(finding)
   const status: NodeStatus = {
     id,
     clientAddress,
@@ -445,7 +446,7 @@ function unreachableStatus(
     firstIndex: null,
     lastIndex: null,
     revision: null,
-    health: isForeign ? cause.message : textOf(finding),
+    health: isForeign ? cause.message : text,
     stateHash: null,
     pid: null,
     version: null,
