@@ -201,6 +201,16 @@ describe('callCluster', () => {
     )
   })
 
+  it('sends nothing after an abort in the same turn as the end of a head start', async () => {
+    const abort = new AbortController()
+    const { clock, sent } = start(['silent', 'leader'], { signal: abort.signal })
+    clock.after(250, () => abort.abort())
+    clock.pass(250)
+    await Promise.resolve()
+    await clock.advance(1000)
+    assert.deepEqual(sent, [])
+  })
+
   it('ends when it is aborted', async () => {
     const abort = new AbortController()
     const { clock, outcome } = start(['silent', 'far'], { signal: abort.signal })

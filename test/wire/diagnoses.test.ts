@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { explain } from '../../src/cli/failure.ts'
-import { CircuitBreaker } from '../../src/client/dispatch/circuit-breaker.ts'
-import { systemClock } from '../../src/common/clock.ts'
+import { LastErrors } from '../../src/client/search/last-errors.ts'
+import { Topology } from '../../src/client/search/topology.ts'
 import { DIAGNOSES, type ErrorCode, GRPC_STATUS, UnavailableError } from '../../src/common/errors.ts'
 import {
   EXPIRED_TOKEN,
@@ -53,10 +53,9 @@ describe('a diagnosis', () => {
 
   it('decides whether calls fail fast', () => {
     const opens = (error: Error): boolean => {
-      const breaker = new CircuitBreaker(['a:1'], systemClock())
-      const { signal } = breaker
-      breaker.failed('a:1', error, true)
-      return signal.aborted
+      const errors = new LastErrors(new Topology(['a:1']))
+      errors.add('a:1', error, 0)
+      return errors.areAllClosed
     }
     assert.equal(opens(new UnavailableError('reworded', { diagnosis: 'CONNECTION_REFUSED' })), true)
     assert.equal(opens(new UnavailableError('ECONNREFUSED')), false)

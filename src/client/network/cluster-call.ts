@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../common/clock.ts'
+import type { Clock } from '../../common/clock.ts'
 import {
   AbortedError,
   BalsaError,
@@ -138,6 +138,8 @@ class RunningCall<Response> implements SearchOwner {
       if ('error' in this.#outcome) throw this.#outcome.error
       return this.#outcome.response
     } finally {
+      // A step of the search may already be scheduled, and must not send anything.
+      this.#outcome ??= { error: undefined }
       this.#call.signal?.removeEventListener('abort', wake)
       this.#driver.notify({ type: 'cancel' })
       for (const { abort } of this.#requests) abort.abort()
