@@ -72,7 +72,7 @@ function slowTests(name) {
 /** The library's quick tests, and others in which it has real connections. */
 const LIBRARY_TESTS = [
   'test/client/',
-  ...['behind-a-proxy', 'changes', 'mistakes', 'stopping', 'token-rotation'].map(
+  ...['behind-a-proxy', 'changes', 'mistakes', 'paused-follower', 'stopping', 'token-rotation'].map(
     (name) => `test/client/${name}`,
   ),
   ...['test/cluster/tls.slow', 'test/cluster/watch.slow', 'test/requests/tokens/cluster'],
