@@ -39,15 +39,12 @@ export function routesTo(
   return isRestFutile ? { first: [...direct, ...forwarded], last: [] } : { first: direct, last: forwarded }
 }
 
-/** Returns the addresses that are not avoided, and at which a leader may be reached without forwarding. */
-export function shortcutsTo(topology: Topology, leader: LeaderHint): Target[] {
-  const mayBeLeader = (address: string): boolean => {
+/** Returns the addresses at which a leader may be reached without forwarding. */
+export function shortcutsTo(topology: Topology, leader: LeaderHint): string[] {
+  return topology.addresses.filter((address) => {
     const { hello, origin } = topology.get(address)
     return hello ? hello.nodeId === leader.id : origin === 'configured' || address === leader.clientAddress
-  }
-  return topology.addresses
-    .filter((address) => mayBeLeader(address) && !topology.isAvoided(address))
-    .map((endpoint) => ({ endpoint }))
+  })
 }
 
 function repeated(topology: Topology, target: Target): Target[] {

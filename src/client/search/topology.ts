@@ -1,5 +1,6 @@
 import type { ServerHello } from '../../wire/exchange/frames.ts'
 import {
+  MAX_BALANCER_PROBE_DELAY_MS,
   MAX_HELLO_TIMEOUT_MS,
   MAX_PROBE_DELAY_MS,
   PROBE_DELAY_MS,
@@ -167,9 +168,12 @@ export class Topology {
   /** True if it is time to find out whether an avoided address has recovered. */
   isProbeDue(address: string, now: number): boolean {
     if (!this.isAvoided(address)) return false
-    const { observedAt, since, state } = this.get(address)
+    const { isBalancer, observedAt, since, state } = this.get(address)
     const initialMs = this.seemsUnreachable(address) ? UNREACHABLE_PROBE_DELAY_MS : PROBE_DELAY_MS
-    const delayMs = Math.min(initialMs + observedAt - since, MAX_PROBE_DELAY_MS)
+    const delayMs = Math.min(
+      initialMs + observedAt - since,
+      isBalancer ? MAX_BALANCER_PROBE_DELAY_MS : MAX_PROBE_DELAY_MS,
+    )
     return state === 'untried' || now >= observedAt + delayMs
   }
 
