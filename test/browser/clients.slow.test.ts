@@ -81,7 +81,7 @@ describe("the console's pages for operators", needs(BROWSER), () => {
   it("shows a lock's holder, its waiter and their leases", async () => {
     await using tab = await openConsole(browser, cluster.addresses[0]!, 'clients')
     const { page } = tab
-    await page.getByRole('heading', { name: 'Clients' }).waitFor()
+    await page.getByRole('heading', { name: 'Clients', exact: true }).waitFor()
     const lock = await cluster.client.lock(MARKUP)
     const waiting = cluster.client.lock(MARKUP, () => {})
     await page.keyboard.type('gl')

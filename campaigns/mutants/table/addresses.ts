@@ -105,8 +105,8 @@ export const ADDRESSES: readonly Mutant[] = [
     edits: [
       {
         file: 'src/client/search/topology.ts',
-        find: "return state === 'untried' || now >= observedAt + delayMs",
-        replace: 'return now + delayMs < 0',
+        find: 'now >= observedAt + Math.min(',
+        replace: 'now < -observedAt - Math.min(',
       },
     ],
     caughtBy: tests('client/avoiding-nodes'),

@@ -21,8 +21,8 @@ export const PROBE_DELAY_MS = 200
 export const UNREACHABLE_PROBE_DELAY_MS = 2000
 export const MAX_PROBE_DELAY_MS = 25_000
 
-/** A load balancer needs no recovery, only better luck. */
-export const MAX_BALANCER_PROBE_DELAY_MS = 2000
+/** The maximum at a load balancer that has picked a stale node. It needs no recovery, only better luck. */
+export const MAX_BALANCER_PROBE_DELAY_MS = 3000
 
 /** How long a node has for a unary read before another one gets it as well. */
 export const RACE_AFTER_MS = 500

@@ -168,13 +168,11 @@ export class Topology {
   /** True if it is time to find out whether an avoided address has recovered. */
   isProbeDue(address: string, now: number): boolean {
     if (!this.isAvoided(address)) return false
-    const { isBalancer, observedAt, since, state } = this.get(address)
+    const { observedAt, since, state } = this.get(address)
     const initialMs = this.seemsUnreachable(address) ? UNREACHABLE_PROBE_DELAY_MS : PROBE_DELAY_MS
-    const delayMs = Math.min(
-      initialMs + observedAt - since,
-      isBalancer ? MAX_BALANCER_PROBE_DELAY_MS : MAX_PROBE_DELAY_MS,
-    )
-    return state === 'untried' || now >= observedAt + delayMs
+    const mayBeBadLuck = state === 'stale' && this.mayBeBalancer(address)
+    const maxMs = mayBeBadLuck ? MAX_BALANCER_PROBE_DELAY_MS : MAX_PROBE_DELAY_MS
+    return state === 'untried' || now >= observedAt + Math.min(initialMs + observedAt - since, maxMs)
   }
 
   /**
