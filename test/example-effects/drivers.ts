@@ -1,4 +1,5 @@
 // How an application uses each example. The drivers must also fit the examples of the previous release.
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { BalsaClient, Lock, Mirror } from '../../src/index.ts'
 import { until } from '../support/until.ts'
 
@@ -61,6 +62,12 @@ export const DRIVERS: Readonly<Record<string, Driver>> = {
     const printed = new Promise((resolve) => (console.log = resolve))
     await load()
     effect(await printed)
+  },
+
+  // Its result depends on whether the span of the initial keys has ended, which takes 1.5 seconds.
+  async 'docs/history.md: Reading just before a write'(application) {
+    await sleep(2000)
+    return runSnippet(application)
   },
 
   'docs/jobs.md: Finished or stopped'(application) {
