@@ -157,8 +157,8 @@ export const TRANSFERS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/replica/speed/handover.ts',
-        find: `isExcused || this.#probe.mayBeCause`,
-        replace: `isExcused`,
+        find: `if (this.#probe.mayBeCause) return 'suspectingSnapshot'`,
+        replace: '',
       },
     ],
     caughtBy: swarm('bandwidth', 'no archive', 'no low-memory', 'no priorities', 'no standby'),
@@ -169,8 +169,8 @@ export const TRANSFERS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/replica/speed/handover.ts',
-        find: `isSurge && ageMs < SURGE_MS`,
-        replace: `isSurge && ageMs < -SURGE_MS`,
+        find: `isSurge && now - startedAt < SURGE_MS`,
+        replace: `isSurge && now - startedAt < -SURGE_MS`,
       },
     ],
     caughtBy: tests('replica/speed/own-traffic.slow'),

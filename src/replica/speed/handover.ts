@@ -26,6 +26,20 @@ export interface OwnTraffic {
   readonly sentBytes?: (() => number) | undefined
 }
 
+/** The table in docs/operations.md, "A slow leader", says what each means for an operator. */
+export type HandoverState =
+  /** No other voter seems faster. */
+  | 'fine'
+  /** One does, but has yet to prove it. */
+  | 'surveying'
+  /** Its links became slow with a surge of its own traffic, which may pass. */
+  | 'awaitingSurge'
+  /** It has recently sent a snapshot, which `SnapshotProbe` pauses to see whether that is the cause. */
+  | 'suspectingSnapshot'
+  /** The slowness has moved here with the leadership, and would move on with it. */
+  | 'futile'
+  | 'leaving'
+
 interface Episode {
   readonly startedAt: number
   readonly usualRate: number
@@ -39,10 +53,7 @@ interface Episode {
  * because they do not lead: whatever a leader sends delays its pings, and its successor would have to send it again.
  */
 export class Handover {
-  /** The voters to which the leader should hand over. */
-  targets: readonly NodeId[] = []
-  /** True while the leader's own traffic may be what makes it look slow. */
-  isOwnTraffic = false
+  state: HandoverState = 'fine'
   readonly survey: Survey
   readonly #id: NodeId
   readonly #startedAt: number
@@ -64,31 +75,54 @@ export class Handover {
     this.survey = new Survey(id)
   }
 
+  /** The voters to which the leader should hand over. */
+  get targets(): readonly NodeId[] {
+    return this.state === 'leaving' ? this.survey.faster : []
+  }
+
+  /** True while the leader's own traffic may be what makes it look slow. */
+  get isOwnTraffic(): boolean {
+    return this.state === 'awaitingSurge' || this.state === 'suspectingSnapshot'
+  }
+
   update(now: number, comparison: Comparison, candidates: readonly NodeId[]): void {
     const { sentBytes, snapshots } = this.#traffic
     // The probe gives a better answer for snapshots.
     this.#rate.add(now, (sentBytes?.() ?? 0) - snapshots.sentBytes)
     const slow = comparison.slownessOf(this.#id)
-    const episode = slow && this.#extendEpisode(now, slow)
-    const ageMs = now - (episode?.startedAt ?? now)
-    const isSurge = slow !== undefined && this.#isSurge(slow)
-    const isRepeat = slow !== undefined && this.#resemblesPredecessor(slow, comparison)
-    const isFutile = isRepeat && (isSurge || this.#hasFollowed)
-    this.survey.update(now, comparison, isFutile ? [] : candidates)
-
-    const isExcused = isSurge && ageMs < SURGE_MS
-    const wouldLeave = this.survey.faster.length > 0 && !isExcused
-    this.#probe.update(now, slow !== undefined, wouldLeave)
-    this.isOwnTraffic = isExcused || this.#probe.mayBeCause
-    this.targets = this.isOwnTraffic ? [] : this.survey.faster
-    if (this.targets.length > 0 && isRepeat && now - ageMs - this.#startedAt < FOLLOW_MS) {
-      this.#hasFollowed = true
-      this.targets = []
+    if (slow !== undefined) this.state = this.#stateWhileSlow(now, slow, comparison, candidates)
+    else {
+      this.survey.update(now, comparison, candidates)
+      this.#probe.update(now, false, false)
+      this.state = this.survey.isRunning ? 'surveying' : 'fine'
     }
   }
 
   end(): void {
     this.#probe.end()
+  }
+
+  #stateWhileSlow(
+    now: number,
+    slow: SlowLeader,
+    comparison: Comparison,
+    candidates: readonly NodeId[],
+  ): HandoverState {
+    const { startedAt } = this.#extendEpisode(now, slow)
+    const isSurge = this.#isSurge(slow)
+    const isRepeat = this.#resemblesPredecessor(slow, comparison)
+    const isFutile = isRepeat && (isSurge || this.#hasFollowed)
+    this.survey.update(now, comparison, isFutile ? [] : candidates)
+    const hasTargets = this.survey.faster.length > 0
+    const awaitsSurge = isSurge && now - startedAt < SURGE_MS
+    this.#probe.update(now, true, hasTargets && !awaitsSurge)
+
+    if (awaitsSurge) return 'awaitingSurge'
+    if (this.#probe.mayBeCause) return 'suspectingSnapshot'
+    if (isFutile) return 'futile'
+    if (!hasTargets) return this.survey.isRunning ? 'surveying' : 'fine'
+    this.#hasFollowed ||= isRepeat && startedAt - this.#startedAt < FOLLOW_MS
+    return isRepeat && this.#hasFollowed ? 'futile' : 'leaving'
   }
 
   #extendEpisode(now: number, { commitMs }: SlowLeader): Episode {

@@ -1,3 +1,4 @@
+import type { Logger } from 'pino'
 import type { Clock, Stopwatch, Timer } from '../../common/clock.ts'
 import { RECENT_MS } from '../../health/conditions.ts'
 import type { NodeId } from '../../raft/types.ts'
@@ -32,6 +33,7 @@ export const MANUAL_HOLD_MS = 600_000
 
 interface SpeedMonitorDeps extends Omit<LifecycleDeps, 'raft' | 'state'>, OwnTraffic {
   readonly transport: Pick<Transport, 'dialPings'>
+  readonly logger: Pick<Logger, 'debug' | 'info'>
   readonly logWrites: Stopwatch
   readonly impairmentOf: ImpairmentOf
   /** This node's `--leader-priority`. */
@@ -231,7 +233,14 @@ export class SpeedMonitor implements PingOwner {
     }
     this.#leadership ??= { term, handover: new Handover(this.id, now, this.#slowLeader, this.#deps) }
     const candidates = this.#isHeld ? [] : equals.filter((id) => impairmentOf(id) === undefined)
-    this.#leadership.handover.update(now, this.comparison, candidates)
+    const { handover } = this.#leadership
+    const from = handover.state
+    handover.update(now, this.comparison, candidates)
+    const to = handover.state
+    // Noise alone starts a survey now and then.
+    const level = [from, to].every((state) => state === 'fine' || state === 'surveying') ? 'debug' : 'info'
+    if (from !== to)
+      this.#deps.logger[level]({ from, to }, 'the handover of a slow leader has changed its state')
   }
 
   #diagnose(others: readonly NodeId[], now: number): void {

@@ -395,6 +395,7 @@ function leadershipParts(
   const speed = new SpeedMonitor({
     ...shared,
     impairmentOf,
+    logger,
     logWrites,
     priority,
     sentBytes,
