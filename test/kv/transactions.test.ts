@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import type { ApplyResult } from '../../src/kv/types.ts'
+import type { PutStep } from '../../src/wire/keys/operations.ts'
 import { WHOLE_RANGE } from '../../src/wire/keys/range.ts'
 import { outOfBoundsIn, stepResultsOf } from '../../src/wire/keys/transaction.ts'
 import type { Step, Transaction } from '../../src/wire/types.ts'
@@ -135,6 +136,17 @@ function transaction(body: Partial<Transaction>): Step {
 }
 
 describe('a put with one condition', () => {
+  const OPTIONS: Record<Exclude<keyof PutStep, 'key' | 'type' | 'value'>, Partial<PutStep>[]> = {
+    lease: [{ lease: 1n }, { lease: 2n }],
+    previous: [{ previous: true }],
+    keepsValue: [{ keepsValue: true, value: bytes('') }],
+    keepsLease: [{ keepsLease: true }],
+    ttlMs: [{ ttlMs: 1000 }],
+    increment: [{ increment: 'int64' }],
+    min: [{ increment: 'boundedInt64', min: bytes('500') }],
+    max: [{ increment: 'boundedInt64', max: bytes('500') }],
+  }
+
   it('has the same effect as with the condition twice, which needs a plan', async () => {
     const rng = Rng.of(1, 'guarded puts')
     const limits = { maxLeases: 1, maxLargeLeaseBytes: 200 }
@@ -154,15 +166,7 @@ describe('a put with one condition', () => {
         comparison: rng.pick(['equal', 'notEqual', 'less', 'greater', 'missingOrNotEqual'] as const),
         with: rng.pick([0, 1, direct.machine.revision]),
       }
-      const options = rng.pick([
-        {},
-        {},
-        { lease: 1n },
-        { lease: 2n },
-        { previous: true },
-        { keepsLease: true },
-        { ttlMs: 1000 },
-      ])
+      const options = rng.chance(0.3) ? {} : rng.pick(Object.values(OPTIONS).flat())
       const then: Step[] = [
         {
           type: 'put',
@@ -172,10 +176,13 @@ describe('a put with one condition', () => {
           ...options,
         },
       ]
+      // Kubernetes reads the key if its condition fails.
+      const read: Step = { type: 'range', ...WHOLE_RANGE, from: condition.from, to: condition.to }
+      const otherwise = rng.pick([[], [read]])
       const maxBytes = rng.pick([15, 16, 1000])
       assert.deepEqual(
-        outcomeOf(apply(direct, { conditions: [condition], then }, maxBytes)),
-        outcomeOf(apply(planned, { conditions: [condition, condition], then }, maxBytes)),
+        outcomeOf(apply(direct, { conditions: [condition], then, otherwise }, maxBytes)),
+        outcomeOf(apply(planned, { conditions: [condition, condition], then, otherwise }, maxBytes)),
       )
       assert.equal(direct.machine.stateHash(), planned.machine.stateHash())
     }

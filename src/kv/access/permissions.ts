@@ -1,7 +1,9 @@
+import type { AllFields } from '../../common/all-fields.ts'
 import { type KeyRange, keyAfter } from '../../wire/keys/range.ts'
 import type { Operation } from '../../wire/types.ts'
 import type { CallerIdentity } from './identity.ts'
 import type { KeyVisitor } from '../../wire/commands/definition.ts'
+import type { PutOperation } from '../../wire/commands/put.ts'
 import { definitionOf } from '../../wire/commands/table.ts'
 
 /** The permissions that a request requires. */
@@ -48,7 +50,10 @@ export function permissionsForWrite(
   otherUsersKeys: (lease: bigint) => readonly Uint8Array[] = () => [],
 ): RequiredPermissions {
   // The most frequent write needs no visitor.
-  if (operation.type === 'put' && !operation.previous) return { read: [], write: [rangeOf(operation.key)] }
+  if (operation.type === 'put') {
+    const put: AllFields<PutOperation, 'key' | 'lease' | 'previous' | 'ttlMs' | 'type' | 'value'> = operation
+    if (!put.previous) return { read: [], write: [rangeOf(put.key)] }
+  }
   const { adminOnly, visit } = definitionOf(operation)
   if (adminOnly) return ADMIN_ONLY
   const ranges = new RequiredRanges(keysOf)

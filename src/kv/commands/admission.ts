@@ -1,6 +1,8 @@
 // What a node must know about an operation before it enters the log, derived from the command's `visit`. The visitors
 // that see most writes are reused. Puts bypass them, because V8 cannot inline calls through a table.
+import type { AllFields } from '../../common/all-fields.ts'
 import { type KeyVisitor, WriteVisitor } from '../../wire/commands/definition.ts'
+import type { PutOperation } from '../../wire/commands/put.ts'
 import { type Operation, definitionOf } from '../../wire/commands/table.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import type { KeyRange } from '../../wire/keys/range.ts'
@@ -8,10 +10,15 @@ import { type RequestLimits, emptyKey, putProblem, rangeProblem } from './reques
 import { putRules } from './put.ts'
 import { rulesOf } from './table.ts'
 
+/** With these fields, a put affects one key and takes space. */
+type PlainPut = AllFields<PutOperation, 'key' | 'lease' | 'previous' | 'ttlMs' | 'type' | 'value'>
+
 /** Validates an operation. Returns the error, if any. */
 export function operationProblem(operation: Operation, limits: RequestLimits): ErrorDetail | undefined {
-  if (operation.type === 'put')
-    return putRules.validate(operation, limits) ?? putProblem(operation.key, operation.value.length, limits)
+  if (operation.type === 'put') {
+    const put: PlainPut = operation
+    return putRules.validate(put, limits) ?? putProblem(put.key, put.value.length, limits)
+  }
   return rulesOf(operation).validate(operation, limits) ?? sizeCheck.problemOf(operation, limits)
 }
 
@@ -22,7 +29,9 @@ export function takesSpace(operation: Operation): boolean {
 
 /** The length of the longest key that an operation may put, or 0. */
 export function maxPutKeyBytes(operation: Operation): number {
-  return operation.type === 'put' ? operation.key.length : footprint.measure(operation).maxKeyBytes
+  return operation.type === 'put'
+    ? (operation satisfies PlainPut).key.length
+    : footprint.measure(operation).maxKeyBytes
 }
 
 /** True if an operation may add a key or a lease. It is refused while memory is low. */

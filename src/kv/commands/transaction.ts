@@ -7,7 +7,9 @@ import {
   NESTED_TOO_DEEPLY,
   type Step,
   type Transaction,
+  type PutStep,
 } from '../../wire/keys/operations.ts'
+import type { AllFields } from '../../common/all-fields.ts'
 import { type KeyRange, isSingleKey } from '../../wire/keys/range.ts'
 import { MAX_REQUEST_ITEMS, tooManyItems } from '../../wire/keys/reads.ts'
 import { transactionProblem } from '../../wire/keys/transaction.ts'
@@ -87,8 +89,7 @@ function addStep(sum: number, step: Step): number {
   sum = addText(sum, step.type)
   switch (step.type) {
     case 'put':
-      sum = addFlag(addIncrement(sum, step), step.previous)
-      return addFlag(addFlag(sum, step.keepsValue), step.keepsLease)
+      return addPutStep(sum, step)
     case 'delete':
       return addFlag(addBytes(addBytes(sum, step.from), step.to), step.previous)
     case 'range':
@@ -96,6 +97,27 @@ function addStep(sum: number, step: Step): number {
     case 'transaction':
       return addTransaction(sum, step)
   }
+}
+
+function addPutStep(
+  sum: number,
+  put: AllFields<
+    PutStep,
+    | 'key'
+    | 'lease'
+    | 'type'
+    | 'value'
+    | 'increment'
+    | 'keepsLease'
+    | 'keepsValue'
+    | 'max'
+    | 'min'
+    | 'previous'
+    | 'ttlMs'
+  >,
+): number {
+  sum = addFlag(addIncrement(sum, put), put.previous)
+  return addFlag(addFlag(sum, put.keepsValue), put.keepsLease)
 }
 
 function addRange(sum: number, range: Extract<Step, { type: 'range' }>): number {

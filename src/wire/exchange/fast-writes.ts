@@ -1,3 +1,5 @@
+import type { AllFields } from '../../common/all-fields.ts'
+import type { PutOperation } from '../commands/put.ts'
 import { keyString } from '../keys/transaction.ts'
 import type { Operation, Command } from '../types.ts'
 import type { Term } from '../../raft/types.ts'
@@ -32,7 +34,11 @@ export function isPlainPut(operation: Operation): boolean {
 /** Returns the keys that a write changes, as latin1 strings. Undefined if it cannot be a fast write. */
 export function fastKeys(operation: Operation): string[] | undefined {
   if (!mayBeFast(operation)) return undefined
-  if (operation.type === 'put') return [keyString(operation.key)]
+  // A new field may also have to be excluded in the `mayBeFast` of puts.
+  if (operation.type === 'put') {
+    const put: AllFields<PutOperation, 'key' | 'lease' | 'previous' | 'ttlMs' | 'type' | 'value'> = operation
+    return [keyString(put.key)]
+  }
   const changed = new ChangedKeys()
   definitionOf(operation).visit(operation, changed)
   return changed.keys

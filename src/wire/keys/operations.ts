@@ -209,7 +209,7 @@ export function conditionWith(
  */
 export type Step = PutStep | DeleteStep | RangeStep | NestedStep
 
-interface PutStep extends Put, Pick<IncrementOperation, 'min' | 'max'> {
+export interface PutStep extends Put, Pick<IncrementOperation, 'min' | 'max'> {
   readonly type: 'put'
   readonly previous: boolean
   /** With either of these, the key must exist. */
