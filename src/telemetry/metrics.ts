@@ -314,6 +314,13 @@ export const METRICS: readonly (NumberMetric | HistogramMetric)[] = Object.freez
     read: ({ meter }) => meter.resentWrites,
   },
   {
+    name: 'balsa_batch_waits_total',
+    type: 'counter',
+    labels: ['reason'],
+    help: 'Times that writes began to wait for the next batch (leader only)',
+    read: ({ replica }) => Array.from(replica.batchWaits, ([reason, count]) => [count, reason]),
+  },
+  {
     name: 'balsa_internal_errors_total',
     type: 'counter',
     help: 'Unexpected errors that the node survived; the log has the details',

@@ -92,8 +92,8 @@ export const IMPAIRMENTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/replica/driver.ts',
-        find: ' && this.#writer.unnoticedMs < HEARTBEAT_TICKS * this.#settings.tickMs',
-        replace: '',
+        find: 'writer.unnoticedMs < heartbeatMs',
+        replace: 'heartbeatMs > 0',
       },
     ],
     caughtBy: tests('replica/lifecycle/staleness'),
@@ -103,7 +103,7 @@ export const IMPAIRMENTS: readonly Mutant[] = [
     mistake: 'Followers send their clients away although the leader is just as slow',
     edits: [
       {
-        file: 'src/replica/driver.ts',
+        file: 'src/replica/lifecycle/heartbeat-notes.ts',
         find: 'message.isBehind === true',
         replace: 'false',
       },
@@ -143,7 +143,9 @@ export const IMPAIRMENTS: readonly Mutant[] = [
   {
     name: 'equal-stalls-count-as-faults',
     mistake: "Followers ignore the leader's recent waits",
-    edits: [{ file: 'src/replica/driver.ts', find: 'message.recentWaitMs ?? 0', replace: '0' }],
+    edits: [
+      { file: 'src/replica/lifecycle/heartbeat-notes.ts', find: 'message.recentWaitMs ?? 0', replace: '0' },
+    ],
     caughtBy: tests('replica/lifecycle/staleness'),
   },
 ]

@@ -1,3 +1,4 @@
+import type { Clock } from '../../common/clock.ts'
 import type { Heartbeat, HeartbeatReply, Message } from '../../raft/messages.ts'
 import { EntryKind, type LogIndex, type NodeId, type Term } from '../../raft/types.ts'
 import type { RaftNode } from '../../raft/node.ts'
@@ -52,7 +53,10 @@ export class LifecycleNotes {
  */
 export class HeartbeatNotes {
   readonly lifecycle: LifecycleNotes
+  /** Set by a heartbeat whose reply no read waits for, and which may therefore pay for maintenance. */
+  hasQuietHeartbeat = false
   readonly #deps: HeartbeatNotesDeps
+  #readContext = 0
   #scannedRevision: number | undefined
 
   constructor(deps: HeartbeatNotesDeps) {
@@ -99,6 +103,26 @@ export class HeartbeatNotes {
         ...(condition !== undefined && { condition }),
       }
     }
+  }
+
+  /** Processes the notes in a message from the leader. */
+  read(message: Message, clock: Pick<Clock, 'now'>): void {
+    const { lifecycle } = this
+    if (message.type === 'append') {
+      if (message.leaderCommit > lifecycle.leaderCommit) lifecycle.leaderCommit = message.leaderCommit
+    } else if (message.type === 'heartbeat') {
+      if (message.isNews !== true) {
+        this.hasQuietHeartbeat ||= message.readContext === this.#readContext
+        this.#readContext = message.readContext
+        lifecycle.isOutOfSpace = message.isOutOfSpace === true
+        lifecycle.isLeaderBehind = message.isBehind === true
+        lifecycle.leaderWaitMs = message.recentWaitMs ?? 0
+      }
+      const commit = message.fullCommit ?? message.leaderCommit
+      if (commit > lifecycle.leaderCommit) lifecycle.leaderCommit = commit
+      if (message.stopVerdict !== undefined) lifecycle.verdict = message
+    } else if (message.type === 'timeoutNow' && message.isManual)
+      lifecycle.manualLeader = { term: message.term + 1, at: clock.now() }
   }
 
   /**

@@ -21,11 +21,67 @@ const SHARED_BATCH_WRITES = 48
 const TRIAL_BATCHES = 8
 const TRIAL_INTERVAL_MS = 5000
 
+/**
+ * No batch is added while this many bytes in the log are uncommitted. Log order is fixed, so a small write would have
+ * to wait for all of them. This is enough to saturate a 300 Mbit/s link with a 100 ms round trip.
+ */
+const MAX_UNCOMMITTED_BYTES = 4 * MAX_BATCH_BYTES
+
+/**
+ * The maximum time a batch waits for the previous one, in milliseconds. Distant nodes need several batches in flight.
+ */
+const MAX_BATCH_WAIT_MS = 25
+
+/**
+ * A batch costs every node more CPU time than a write in it. So a small one waits for the previous ones, but only
+ * while the leader has been busy for this share of the time since the last. Otherwise the CPU is not what limits it.
+ */
+const MIN_BUSY_SHARE = 0.4
+
+/** Why writes wait for the next batch, in the order in which `decide` checks. */
+export const WAIT_REASONS = Object.freeze([
+  'weight',
+  'uncommitted',
+  'transfer',
+  'disk',
+  'applier',
+  'fairness',
+  'small_batch',
+] as const)
+
+export type WaitReason = (typeof WAIT_REASONS)[number]
+
+export interface Wait {
+  readonly reason: WaitReason
+  /** The time after which to decide again, in milliseconds. Absent if an event ends the wait. */
+  readonly ms?: number
+}
+
+/** The rest of the leader, as far as it affects batches. */
+export interface LeaderState {
+  readonly isTransferring: boolean
+  /** True while the log is being written, so that another batch could only wait for the next write. */
+  readonly isWritingLog: boolean
+  /** True if committed entries have not been applied yet. */
+  readonly hasUnapplied: boolean
+  /** True if one turn was not enough to apply them. */
+  readonly isApplierBehind: boolean
+  /** The event loop's total busy time, if it is measured. */
+  readonly busyMs: number | undefined
+}
+
 const NO_SOURCES: ReadonlySet<unknown> = new Set()
 
-/** Sizes and fills a leader's batches, so that one client cannot delay the others. It keeps each session's order. */
+type Appended = Pick<Acknowledger, 'all' | 'bytes' | 'count'>
+
+/**
+ * Times, sizes and fills a leader's batches, so that one client cannot delay the others. It keeps each session's order.
+ */
 export class BatchPlanner {
-  readonly #appended: Pick<Acknowledger, 'all' | 'count'>
+  readonly #appended: Appended
+  #proposedAt = -Infinity
+  /** The event loop's total busy time at the last batch, if that had several writes. */
+  #busyMsAtBatch: number | undefined
   /** The number of upcoming batches to keep small. */
   #sharedBatches = 0
   #trialBatches = 0
@@ -33,20 +89,49 @@ export class BatchPlanner {
   /** The sources of the writes that did not fit in the last batch. */
   #backlogged: ReadonlySet<unknown> = NO_SOURCES
 
-  constructor(appended: Pick<Acknowledger, 'all' | 'count'>) {
+  constructor(appended: Appended) {
     this.#appended = appended
   }
 
-  /**
-   * True if the next batch should wait for the previous one, so that writes wait in the queue, where they are scheduled
-   * fairly, and not in the log.
-   */
-  get shouldWait(): boolean {
-    return this.#sharedBatches + this.#trialBatches > 0 && this.#appended.count >= SHARED_BATCH_WRITES - 1
+  /** False while the log has too much that is uncommitted. */
+  get hasRoom(): boolean {
+    return this.#appended.bytes < MAX_UNCOMMITTED_BYTES
   }
 
-  /** Call when one turn was not enough to apply the committed entries. */
-  fellBehind(now: number, queued: readonly PendingWrite[]): void {
+  /**
+   * Decides whether to propose a batch now. Call it only while writes are waiting.
+   *
+   * @param queued empty if the `WeightGate` holds all of them
+   */
+  decide(now: number, queued: readonly PendingWrite[], leader: LeaderState): 'propose' | Wait {
+    if (queued.length === 0) return { reason: 'weight' }
+    if (!this.hasRoom) return { reason: 'uncommitted' }
+    if (leader.isTransferring) return { reason: 'transfer' }
+    if (leader.isWritingLog) return { reason: 'disk' }
+    if (leader.isApplierBehind) this.#startTrial(now, queued)
+    const { count } = this.#appended
+    const elapsedMs = now - this.#proposedAt
+    // Writes should then wait in the queue, where they are scheduled fairly, and not in the log.
+    if (this.#sharedBatches + this.#trialBatches > 0 && count >= SHARED_BATCH_WRITES - 1) {
+      // If the log waits for this node and not for the network, another batch would only lengthen that wait.
+      if (leader.hasUnapplied) return { reason: 'applier', ms: Infinity }
+      return waitFor('fairness', MAX_BATCH_WAIT_MS - elapsedMs)
+    }
+    if (queued.length >= 2 * count || this.#busyMsAtBatch === undefined) return 'propose'
+    const busyMs = leader.busyMs! - this.#busyMsAtBatch
+    return waitFor(
+      'small_batch',
+      Math.floor(Math.min(MAX_BATCH_WAIT_MS, busyMs / MIN_BUSY_SHARE) - elapsedMs),
+    )
+  }
+
+  /** Records a batch of this many entries. */
+  proposed(now: number, count: number, leader: Pick<LeaderState, 'busyMs'>): void {
+    this.#proposedAt = now
+    this.#busyMsAtBatch = count > 1 ? leader.busyMs : undefined
+  }
+
+  #startTrial(now: number, queued: readonly PendingWrite[]): void {
     if (this.#appended.count < 2 * SHARED_BATCH_WRITES || now < this.#trialAt + TRIAL_INTERVAL_MS) return
     const sources = new Set([...this.#appended.all, ...queued].map(sourceOf))
     sources.delete(OWN_SESSION)
@@ -83,6 +168,10 @@ export class BatchPlanner {
     else if (this.#trialBatches === 0) return MAX_BATCH_BYTES
     return Math.min(MAX_BATCH_BYTES, queuedBytes * Math.max(SHARED_BATCH_WRITES / length, 1 / 32))
   }
+}
+
+function waitFor(reason: WaitReason, ms: number): 'propose' | Wait {
+  return ms > 0 ? { reason, ms } : 'propose'
 }
 
 /** The waiting writes, split in two. Both parts are in arrival order. */

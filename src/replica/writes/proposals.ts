@@ -4,23 +4,15 @@ import type { AccessChange } from '../../wire/access/access-control.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
 import { Acknowledger } from './acknowledger.ts'
-import { BatchPlanner, MAX_BATCH_BYTES } from './batch-planner.ts'
+import { BatchPlanner, type LeaderState, type Wait, WAIT_REASONS, type WaitReason } from './batch-planner.ts'
 import type { Stamper } from './stamper.ts'
 import { WeightGate } from './weight-gate.ts'
-
-/**
- * No batch is added while this many bytes in the log are uncommitted. Log order is fixed, so a small write would have
- * to wait for all of them. This is enough to saturate a 300 Mbit/s link with a 100 ms round trip.
- */
-const MAX_UNCOMMITTED_BYTES = 4 * MAX_BATCH_BYTES
 
 /**
  * When a limit on waiting requests is reached, clients that did not cause it are still admitted up to this multiple
  * of the limit.
  */
 export const RESERVE_FACTOR = 1.125
-
-export type ReasonToWait = 'fairness' | 'small batch'
 
 export interface ProposalLimits {
   /** The maximum number of writes that may be queued or awaiting commit. */
@@ -34,6 +26,8 @@ export interface ProposalLimits {
  * completed by the `Acknowledger`. Every entry in a term comes from here, except the first one and membership changes.
  */
 export class Proposals {
+  /** How often writes have begun to wait for each reason. */
+  readonly waits = new Map(WAIT_REASONS.map((reason) => [reason, 0]))
   readonly #limits: ProposalLimits
   readonly #stamper: Stamper | undefined
   readonly #gate = new WeightGate()
@@ -43,21 +37,16 @@ export class Proposals {
   /** The writes returned by `next`, until `placed` is called. */
   #batch: PendingWrite[] = []
   #queuedBytes = 0
+  #waitReason: WaitReason | undefined
 
   constructor(limits: ProposalLimits, stamper?: Stamper) {
     this.#stamper = stamper
     this.#limits = limits
   }
 
-  /** True if writes are waiting and may be proposed now. */
+  /** True if writes are queued, and the log has room for them. */
   get due(): boolean {
-    return this.#queued.length > 0 && this.#appended.bytes < MAX_UNCOMMITTED_BYTES
-  }
-
-  /** Undefined unless the next batch should wait for the previous ones. */
-  get reasonToWait(): ReasonToWait | undefined {
-    if (this.#planner.shouldWait) return 'fairness'
-    return this.#queued.length < 2 * this.#appended.count ? 'small batch' : undefined
+    return this.#queued.length > 0 && this.#planner.hasRoom
   }
 
   /** True while `admitDeferred` must be called after entries are applied. */
@@ -111,13 +100,25 @@ export class Proposals {
     this.#gate.charge(write)
   }
 
+  /** See `BatchPlanner.decide`. Returns undefined if no write is waiting. */
+  decide(now: number, leader: LeaderState): 'propose' | Wait | undefined {
+    const isIdle = this.#queued.length === 0 && !this.hasDeferred
+    const decision = isIdle ? undefined : this.#planner.decide(now, this.#queued, leader)
+    const reason = decision === 'propose' ? undefined : decision?.reason
+    if (reason !== undefined && reason !== this.#waitReason)
+      this.waits.set(reason, this.waits.get(reason)! + 1)
+    this.#waitReason = reason
+    return decision
+  }
+
   /** Returns the writes to propose now, in order. The caller must then call `placed`. */
-  next(): readonly PendingWrite[] {
+  next(now = 0, leader: Pick<LeaderState, 'busyMs'> = { busyMs: undefined }): readonly PendingWrite[] {
     const split = this.#planner.split(this.#queued, this.#queuedBytes)
     this.#batch = split?.batch ?? this.#queued
     this.#queued = split?.rest ?? []
     const stamped = this.#stamper?.stamp(this.#batch) ?? this.#batch
     if (stamped !== this.#batch) this.#queuedBytes += bytesOf(stamped) - bytesOf(this.#batch)
+    this.#planner.proposed(now, stamped.length, leader)
     return (this.#batch = stamped)
   }
 
@@ -131,11 +132,6 @@ export class Proposals {
 
   applied(entry: LogEntry, result: ApplyResult): void {
     this.#appended.applied(entry, result)
-  }
-
-  /** Call when one turn was not enough to apply the committed entries. */
-  fellBehind(now: number): void {
-    this.#planner.fellBehind(now, this.#queued)
   }
 
   /** Fails all writes because this node is stopping. Queued writes were not executed; those in the log still may be. */

@@ -1,7 +1,25 @@
+import type { AllFields } from '../../common/all-fields.ts'
+import type { StateMachine } from '../../kv/types.ts'
+import type { PutOperation } from '../../wire/commands/put.ts'
 import type { PendingWrite } from '../pending.ts'
 
 /** Heavy writes are appended while the weight of those ahead of them is below this many slices of work. */
-export const MAX_WEIGHT = 2
+const MAX_WEIGHT = 2
+
+/** A write that takes less than this share of a slice of work is never held back. */
+const MIN_WEIGHT = 1 / 128
+
+/** Sets the weight of a write, unless it is light. */
+export function weigh(write: PendingWrite, machine: Pick<StateMachine, 'weightOf'>): void {
+  const { operation } = write
+  if (operation === undefined) return
+  if (operation.type === 'put') {
+    const put: AllFields<PutOperation, 'key' | 'lease' | 'previous' | 'ttlMs' | 'type' | 'value'> = operation
+    if (!put.previous) return
+  }
+  const weight = machine.weightOf(operation)
+  if (weight >= MIN_WEIGHT) write.weight = Math.min(weight, MAX_WEIGHT)
+}
 
 /**
  * Defers heavy writes, and the later writes of their sessions, while too much work is queued or in the log. Log order is

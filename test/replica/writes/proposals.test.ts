@@ -11,6 +11,14 @@ const NOT_EXECUTED = notLeader({ role: 'follower', term: 2, leader: undefined },
 const UNKNOWN = leadershipLost('this node no longer leads')
 const DONE = { revision: 1, succeeded: true, current: undefined, session: 0 }
 
+const LEADER = {
+  isTransferring: false,
+  isWritingLog: false,
+  hasUnapplied: false,
+  isApplierBehind: false,
+  busyMs: 0,
+}
+
 const MiB = 1024 * 1024
 
 function proposals(maxWaitingProposals = 10, maxWaitingBytes = 100): Proposals {
@@ -164,14 +172,14 @@ describe('proposals', () => {
     flood()
     assert.equal(waiting.next().length, 500)
     waiting.placed(1)
-    assert.notEqual(waiting.reasonToWait, 'fairness')
     flood()
+    assert.equal(waiting.decide(0, LEADER), 'propose')
     const occasional = call('', [], 100, 2)
     waiting.add(occasional)
     const batch = waiting.next()
     assert.ok(batch.includes(occasional) && batch.length < 100, `${batch.length} writes`)
     waiting.placed(501)
-    assert.equal(waiting.reasonToWait, 'fairness')
+    assert.deepEqual(waiting.decide(0, LEADER), { reason: 'fairness', ms: 25 })
     assert.ok(waiting.next().length < 100)
   })
 
@@ -180,9 +188,9 @@ describe('proposals', () => {
     let index = 1
     let clients = 1
     const smallBatchesAt = (now: number): number => {
-      waiting.fellBehind(now)
       for (let count = 0; ; count++) {
         for (let i = 0; i < 200; i++) waiting.add(call('', [], 100, 1 + (i % clients)))
+        waiting.decide(now, { ...LEADER, isApplierBehind: count === 0 })
         const { length } = waiting.next()
         waiting.placed(index)
         index += length
@@ -191,7 +199,7 @@ describe('proposals', () => {
     }
     assert.deepEqual([0, 0].map(smallBatchesAt), [0, 0])
     clients = 2
-    assert.deepEqual([0, 1, 2, 6000].map(smallBatchesAt), [0, 8, 0, 8])
+    assert.deepEqual([0, 1, 6000].map(smallBatchesAt), [8, 0, 8])
   })
 
   it('still admit other connections when one has filled the queue, and propose their writes first', () => {
