@@ -1,4 +1,4 @@
-import { sleep } from '../common/clock.ts'
+import { sleep, timeOfDay } from '../common/clock.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import type { ErrorDetail } from '../wire/errors/error-detail.ts'
 import type { Callers } from './callers.ts'
@@ -106,7 +106,10 @@ export class Admission {
     if (this.charge(caller, ticket, callClass, bytes)) return ticket
     const error = this.refuse(caller, account, 1)
     // Respond well before the deadline, or the client could not tell that nothing was executed.
-    const delayMs = Math.min(account.callDelayMs(bytes), ((caller.deadline ?? Infinity) - Date.now()) / 2)
+    const delayMs = Math.min(
+      account.callDelayMs(bytes),
+      ((caller.deadline ?? Infinity) - timeOfDay(limiter.clock)) / 2,
+    )
     return {
       user,
       refusal: delayMs < 1 ? Promise.resolve(error) : sleep(limiter.clock, delayMs).then(() => error),

@@ -1,5 +1,5 @@
 import { ChurnMap } from '../common/churn-map.ts'
-import type { Clock } from '../common/clock.ts'
+import { type Clock, timeOfDay } from '../common/clock.ts'
 import type { LogIndex, NodeId } from '../raft/types.ts'
 import { tooBusy } from '../replica/refusals.ts'
 import type { Replica } from '../replica/replica.ts'
@@ -144,7 +144,7 @@ export class Forwarder {
       }, abort),
     }
     const bytes = responder.call?.request ?? method.request.encode(request.body)
-    const timeoutMs = roundUpTimeout((caller.deadline ?? Infinity) - Date.now())
+    const timeoutMs = roundUpTimeout((caller.deadline ?? Infinity) - timeOfDay(this.#deps.clock))
     const headers = caller.isNode === true ? [] : callerHeaders(caller, request.trace)
     if (attempt.isTagged) headers.push(tagHeader(attempt))
     const path = attempt.isTagged ? taggedPath(method.path) : method.path

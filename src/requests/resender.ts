@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../common/clock.ts'
+import { type Clock, timeOfDay, type Timer } from '../common/clock.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { ErrorDetail } from '../wire/errors/error-detail.ts'
 import type { Request } from './request.ts'
@@ -73,7 +73,7 @@ export class Resender {
     const { clock, electionMs, replica } = this.#deps
     const { deadlineMarginMs = 0, leaderWaitMs = 0 } = responder
     if (leaderWaitMs === 0 || replica.isStopping || caller.cancelled === true) return false
-    if ((caller.deadline ?? Infinity) - deadlineMarginMs <= Date.now()) return false
+    if ((caller.deadline ?? Infinity) - deadlineMarginMs <= timeOfDay(clock)) return false
     const now = clock.now()
     if (caller.needsLeader === true && now - this.#leaderlessSince >= NO_LEADER_TIMEOUTS * electionMs)
       return false

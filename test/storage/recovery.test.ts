@@ -201,11 +201,18 @@ describe('recovery', needs('posix'), () => {
     for await (const chunk of chunks) all.push(chunk)
     const flipped = all.map((chunk) => Buffer.from(chunk))
     flipped[0]![500]! ^= 1
+    const summary = async () => {
+      const found = await examine(await NodeDisk.open(directory), CLOCK)
+      await found.close()
+      return { damage: found.damage?.part, log: found.log?.recovered, files: readdirSync(directory) }
+    }
+    const before = await summary()
     for (const wrong of [flipped, all.slice(0, -1)]) {
       await assert.rejects(
         rebuild(directory, (disk, log) => rebuildFromPeer(disk, CLOCK, log, { meta, chunks: listed(wrong) })),
         SnapshotError,
       )
+      assert.deepEqual(await summary(), before)
     }
     await rebuild(directory, (disk, log) => rebuildFromPeer(disk, CLOCK, log, { meta, chunks: listed(all) }))
     assert.equal((await contentOf(directory)).state, whole.state)

@@ -41,8 +41,7 @@ export function callOver(
 }
 
 /**
- * Serves unary calls on the simulated network. They have no deadline, because the router would compare it with the
- * real clock. A client ends its side of the stream instead.
+ * Serves unary calls on the simulated network. They have no deadline. A client ends its side of the stream instead.
  *
  * @param forwarded true on the peer port
  */
