@@ -2,8 +2,9 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { TestCluster } from '../support/cluster.ts'
+import { needs } from '../support/needs.ts'
 
-it('passes a lock back and forth without waiting for a paused follower', async () => {
+it('passes a lock back and forth without waiting for a paused follower', needs('posix'), async () => {
   await using cluster = await TestCluster.start()
   const clients = [cluster.client(), cluster.client()]
   let held = await clients[1]!.lock('turn')
