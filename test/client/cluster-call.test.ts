@@ -113,6 +113,15 @@ describe('callCluster', () => {
       assert.equal(outcome.value, first)
     })
 
+  for (const probed of ['stale', 'leaderless', 'proxied'] as const)
+    it(`repeats a silent read at a load balancer, although a probe has reached a ${probed} node`, async () => {
+      const { clock, nodes, outcome } = start(['slow'], { isWrite: false })
+      await clock.settle()
+      nodes.slow = { hello: NODES[probed].hello }
+      await clock.advance(600)
+      assert.equal(outcome.value, 'slow')
+    })
+
   it('repeats a write that a leaderless node behind a load balancer has refused', async () => {
     const { clock, nodes, outcome, sent } = start(['leaderless'], {})
     await clock.settle()

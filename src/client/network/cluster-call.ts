@@ -221,16 +221,19 @@ class RunningCall<Response> implements SearchOwner {
     const now = (candidate.probedAt = this.#runtime.clock.now())
     const overtaken = this.#driver.notify({ type: hello instanceof Error ? 'failed' : 'responded', attempt })
     if (candidate.stage === 'spent') return
-    const objection = hello && (verify?.(endpoint, hello) ?? this.#riskOfWrite(endpoint, hello))
+    if (hello === undefined) return void Object.assign(candidate, { stage: 'ready', rank: Rank.Preferred })
+    const objection = verify?.(endpoint, hello) ?? this.#riskOfWrite(endpoint, hello)
     if (objection !== undefined) return this.#failed(candidate, new UnreachedError(objection), candidate.rank)
     // A proxy may refuse only the anonymous probe. If the request fails too, its error is the more precise one.
     if (hello instanceof Error) candidate.rank = Rank.NoHello
-    else if (hello !== undefined) {
+    else {
       this.#topology.observeHello(endpoint, hello, now, now - startedAt)
       candidate.hasOvertaken ||= overtaken.length > 0
       candidate.rank = prefers(hello) ? Rank.Preferred : isCurrent(hello) ? Rank.Current : Rank.NotCurrent
     }
-    if (this.#mayWasteRequest(candidate)) this.#countTry(candidate)
+    // A load balancer that has picked a worse node than for an earlier request may do better next time.
+    const isWorse = [...this.#requests].some((it) => it.candidate === candidate && it.rank < candidate.rank)
+    if (isWorse || this.#mayWasteRequest(candidate)) this.#countTry(candidate)
     else candidate.stage = 'ready'
   }
 
