@@ -46,7 +46,7 @@ export const ADDRESSES: readonly Mutant[] = [
       {
         file: 'src/client/search/topology.ts',
         find: "if (isBalancer || origin === 'advertised') return isBalancer",
-        replace: "if (address !== '') return false",
+        replace: 'if (isBalancer || origin.length > 0) return false',
       },
     ],
     caughtBy: swarm('impaired-minority', 'one-address'),
