@@ -15,7 +15,7 @@ export interface Attempt extends Target {
   readonly startedAt: number
 }
 
-/** What a search is for. */
+/** The targets and pace of a search, supplied by its owner. */
 export interface Goal {
   /** False while no further attempt is wanted. Those in progress continue. */
   isNeeded(now: number): boolean

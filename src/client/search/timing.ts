@@ -1,6 +1,6 @@
 // The times of the search for a node, in milliseconds.
 
-/** How long an attempt has to itself, before the next one starts in parallel. */
+/** The delay before the next attempt starts in parallel. */
 export const HEAD_START_MS = 250
 
 /** The timeout for a node's hello. It doubles with each timeout, in case the node is only busy with many new clients. */
@@ -24,7 +24,7 @@ export const MAX_PROBE_DELAY_MS = 25_000
 /** The maximum at a load balancer that has picked a stale node. It needs no recovery, only better luck. */
 export const MAX_BALANCER_PROBE_DELAY_MS = 3000
 
-/** How long a node has for a unary read before another one gets it as well. */
+/** The delay before a unary read is also sent to another node. */
 export const RACE_AFTER_MS = 500
 
 /** The pause between the rounds of a unary call. */

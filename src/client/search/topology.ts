@@ -21,7 +21,7 @@ export type Hello = Omit<ServerHello, 'ancestors' | 'members' | 'protocol'> &
  */
 type AddressState = 'untried' | 'responding' | 'stale' | 'silent' | 'down' | 'foreign'
 
-/** What a stream or call has seen. `timedOut` is silence that has lasted for a whole timeout. */
+/** The result of a stream or call. `timedOut` is `silent`, and also doubles the next timeout. */
 export type Outcome = Exclude<AddressState, 'untried'> | 'timedOut'
 
 interface Address {

@@ -26,7 +26,7 @@ export interface ProposalLimits {
  * completed by the `Acknowledger`. Every entry in a term comes from here, except the first one and membership changes.
  */
 export class Proposals {
-  /** How often writes have begun to wait for each reason. */
+  /** The number of waits by reason. Consecutive decisions with the same reason count once. */
   readonly waits = new Map(WAIT_REASONS.map((reason) => [reason, 0]))
   readonly #limits: ProposalLimits
   readonly #stamper: Stamper | undefined
