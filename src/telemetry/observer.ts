@@ -67,7 +67,7 @@ export class RequestObserver implements RequestListener {
   }
 
   finished(request: Request, refusal?: ErrorDetail): void {
-    const error = countsAsFailure(refusal) ? refusal : undefined
+    const error = refusal !== undefined && countsAsFailure(refusal) ? refusal : undefined
     const { clock, log } = this.#deps
     const { account, leader, method, span } = request
     const now = clock.now()

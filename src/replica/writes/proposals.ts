@@ -102,7 +102,7 @@ export class Proposals {
 
   /** See `BatchPlanner.decide`. Returns undefined if no write is waiting. */
   decide(now: number, leader: LeaderState): 'propose' | Wait | undefined {
-    const isIdle = this.#queued.length === 0 && !this.hasDeferred
+    const isIdle = this.#queued.length === 0 && this.#gate.deferred.length === 0
     const decision = isIdle ? undefined : this.#planner.decide(now, this.#queued, leader)
     const reason = decision === 'propose' ? undefined : decision?.reason
     if (reason !== undefined && reason !== this.#waitReason)
@@ -112,7 +112,7 @@ export class Proposals {
   }
 
   /** Returns the writes to propose now, in order. The caller must then call `placed`. */
-  next(now = 0, leader: Pick<LeaderState, 'busyMs'> = { busyMs: undefined }): readonly PendingWrite[] {
+  next(now: number, leader: Pick<LeaderState, 'busyMs'>): readonly PendingWrite[] {
     const split = this.#planner.split(this.#queued, this.#queuedBytes)
     this.#batch = split?.batch ?? this.#queued
     this.#queued = split?.rest ?? []
