@@ -76,6 +76,7 @@ export default {
     allow('^src/grpc-js\\.ts$', '^src/(client/|index\\.ts$)'),
     allow('^src/testing/', '^src/index\\.ts$'),
     allowTypes('^src/index\\.ts$', '^src/rpc/message-stream\\.ts$'),
+    allow('^src/client/dispatch/', '^src/raft/send-window\\.ts$'),
     allowTypes('^src/client/', '^src/raft/types\\.ts$'),
     allowTypes('^src/tools/chaos/', '^src/wire/cluster\\.ts$'),
   ],

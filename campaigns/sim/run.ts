@@ -19,6 +19,7 @@ import { Process } from './engine/process.ts'
 import { createClient } from './workload/library.ts'
 import { Rng } from './engine/rng.ts'
 import { expectCatchUpOverFullUplink, limitBandwidth } from './swarm/full-uplink.ts'
+import { HeavyWriters } from './swarm/heavy-writer.ts'
 import { ImpairedMinority } from './swarm/impaired-minority.ts'
 import { SuspendedClient } from './swarm/suspended-client.ts'
 import { failLeader } from './swarm/interrupted-writes.ts'
@@ -152,6 +153,7 @@ class Run {
     if (world.plan.swarm?.features.has('low-memory')) this.#expectWatchesAtEveryNode()
     if (world.swarm?.jobs !== undefined && world.breach === undefined) expectBlockingJobOnce(world)
     if (hasBandwidth && world.breach === undefined) expectCatchUpOverFullUplink(world)
+    if (hasBandwidth && world.breach === undefined) new HeavyWriters(world).expectLocksKept()
     if (world.plan.swarm?.features.has('suspended-client') && world.breach === undefined)
       new SuspendedClient(world).expectRecovery()
     if (world.plan.swarm?.features.has('impaired-minority') && world.breach === undefined)

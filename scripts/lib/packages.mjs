@@ -17,6 +17,9 @@ import { join, posix } from 'node:path'
 import { bundleClient, hasTypes } from './bundles.mjs'
 import { buildProblem, commitOf, runNpm, setUp } from './setup.mjs'
 
+/** The versions that `balsa-client` accepts. `.ci/grpc-js-range` tests both ends. */
+export const GRPC_JS_RANGE = '^1.14.0'
+
 /** The pages in `balsa-client`, with their titles. All of them would not fit in its 1 MB. */
 const CLIENT_PAGES = {
   'docs/client.md': 'Guide',
@@ -122,7 +125,7 @@ async function writeClient(root, dir) {
     types: './dist/index.d.ts',
     typesVersions: { '*': { 'grpc-js': [exports['./grpc-js'].types] } },
     exports: { '.': exports['.'], './grpc-js': exports['./grpc-js'], './package.json': './package.json' },
-    peerDependencies: { '@grpc/grpc-js': '^1.14.0' },
+    peerDependencies: { '@grpc/grpc-js': GRPC_JS_RANGE },
     peerDependenciesMeta: { '@grpc/grpc-js': { optional: true } },
   }
   writeFileSync(join(dir, 'package.json'), JSON.stringify(manifest, undefined, 2))

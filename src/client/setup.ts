@@ -71,7 +71,7 @@ export function createDeps(options: ClientOptions, simulated?: Runtime, stack?: 
     checked.waitForRateLimit === true,
   )
   const requests = new Requests(dispatcher, runtime.clock, timeoutMs, limits)
-  const leases = new LeaseHolder(cluster, requests, runtime.clock, runtime.renewal)
+  const leases = new LeaseHolder(cluster, requests, dispatcher, runtime.clock, runtime.renewal)
   const watches = new OpenWatches(updater, runtime, requests)
   const namespace = new Namespace(limits)
   return {

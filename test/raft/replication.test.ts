@@ -53,6 +53,24 @@ describe('replication (§10.2.2)', () => {
     )
   })
 
+  it('keeps in flight what a follower acknowledges in the target time', () => {
+    for (const [ticks, expected] of [
+      [0, 4],
+      [4, 1],
+    ] as const) {
+      const lone = leader({
+        raft: { inFlightTicks: 4, maxInFlightBytes: 8_000_000, maxTailBytes: 8_000_000 },
+      })
+      const countSent = (sent = lone.sent()) =>
+        appends(sent).flatMap(({ to, entries }) => (to === 'n2' ? entries : [])).length
+      lone.server.propose(...Array.from({ length: 10 }, () => command(`set k ${'x'.repeat(300_000)}`)))
+      assert.equal(countSent(), 1)
+      lone.tick(ticks)
+      const sent = countSent(lone.receive(appendReply({ term: lone.view.term, matchIndex: 2 })))
+      assert.equal(sent, expected, `${sent} entries after ${ticks} ticks`)
+    }
+  })
+
   it('in-flight appends stay within the entry and byte limits', () => {
     const size = entriesOfTerms([1])[0]!.encoded.length
     for (const raft of [{ maxInFlightEntries: 3 }, { maxInFlightBytes: 2.5 * size }]) {

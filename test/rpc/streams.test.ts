@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
+import { connect } from 'node:http2'
 import { afterEach, describe, it } from 'node:test'
 import { compressionAlgorithms, status, type ServiceError, type StatusObject } from '@grpc/grpc-js'
 import type { DialOptions } from '../../src/rpc/dialed-connection.ts'
@@ -28,6 +29,20 @@ describe('a stream to a server', () => {
     await near.ear.until(() => near.ear.messages.length === texts.length)
     assert.deepEqual(near.ear.messages, texts)
     assert.deepEqual([near.stream.unsentBytes, far.stream.unsentBytes], [0, 0])
+  })
+
+  it("may have the server's window in flight", async (t) => {
+    const session = connect(`http://${(await Acceptor.start({ windowBytes: 1 << 20 })).address}`)
+    t.after(() => session.destroy())
+    await once(
+      session.on('error', () => {}),
+      'remoteSettings',
+    )
+    await new Promise((resolve) => session.ping(resolve))
+    assert.deepEqual(
+      [session.remoteSettings.initialWindowSize, session.state.remoteWindowSize],
+      [1 << 20, 1 << 20],
+    )
   })
 
   it('closes on both sides once both have ended it, after delivering what was sent', async () => {

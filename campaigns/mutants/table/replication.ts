@@ -1,4 +1,4 @@
-import { model, tests, type Mutant } from '../mutant.ts'
+import { model, swarm, tests, type Mutant } from '../mutant.ts'
 
 const TRUNCATES_ALWAYS = {
   file: 'src/raft/follower.ts',
@@ -10,6 +10,31 @@ const TRUNCATES_ALWAYS = {
 
 /** Replication and commit bugs. */
 export const REPLICATION: readonly Mutant[] = [
+  {
+    name: 'leader-ignores-bandwidth',
+    mistake:
+      'The leader sends entries faster than the link carries them, and its heartbeats wait behind them',
+    edits: [
+      {
+        file: 'src/replica/wiring/core-options.ts',
+        find: `Math.ceil(WINDOW_MS / tickMs)`,
+        replace: `Math.ceil((1000 * WINDOW_MS) / tickMs)`,
+      },
+    ],
+    caughtBy: swarm('bandwidth'),
+  },
+  {
+    name: 'client-ignores-bandwidth',
+    mistake: "A client's renewals wait behind all of its own large writes",
+    edits: [
+      {
+        file: 'src/client/dispatch/write-window.ts',
+        find: `>= this.#window.bytes\n`,
+        replace: `>= 1000 * this.#window.bytes\n`,
+      },
+    ],
+    caughtBy: swarm('bandwidth'),
+  },
   {
     name: 'old-term-committed-by-counting',
     mistake: 'An entry from an older term counts as committed once a majority holds it (§3.6.2, Figure 3.7)',

@@ -125,6 +125,9 @@ export class Connection {
   }
 }
 
+/** The interval between the parts of a frame that takes long to send, in milliseconds. */
+const PART_MS = 50
+
 /** One side of a connection. What its owner sends arrives at the other side in order. */
 export class End implements IncomingStream {
   readonly host: string
@@ -188,6 +191,7 @@ export class End implements IncomingStream {
       const late = queuedMs + network.delay(link) * network.rng.between(1, 30)
       network.events.after(late, () => this.#deliverOrHold({ isFrame: true, run }))
     } else {
+      if (frame.length > PART_MS * this.#uplink.bytesPerMs) this.#arriveInParts(queuedMs)
       this.arrive({ isFrame: true, run }, queuedMs)
     }
     if (mayDisorder && network.rng.chance(link.duplication)) {
@@ -195,6 +199,14 @@ export class End implements IncomingStream {
       const late = queuedMs + network.delay(link) * network.rng.between(1, 100)
       network.events.after(late, () => this.#deliverOrHold({ isFrame: true, run: duplicate }))
     }
+  }
+
+  /** A long frame is a sign of life until it is complete. Connections share an uplink, so it starts immediately. */
+  #arriveInParts(queuedMs: number): void {
+    const run = (): void => this.#connection.other(this)?.receivePart()
+    const busyMs = this.#lastArrival - this.#connection.network.events.now
+    for (let ms = PART_MS; ms < queuedMs; ms += PART_MS)
+      if (ms > busyMs) this.arrive({ isFrame: true, run }, ms)
   }
 
   /** Stops sending. The dialing side can still read; on the accepting side, this closes the connection. */
@@ -277,6 +289,13 @@ export class End implements IncomingStream {
       if (this.#stoppedReading) return
       this.#connection.network.watcher.delivered(from, this.host, frame, this.#connection.path)
       this.#listener?.message(frame)
+    })
+  }
+
+  /** @internal */
+  receivePart(): void {
+    this.process.deliver(() => {
+      if (!this.#stoppedReading) this.#listener?.arriving?.()
     })
   }
 

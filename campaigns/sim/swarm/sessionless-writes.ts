@@ -52,10 +52,6 @@ const KINDS: readonly (readonly [weight: number, (number: number) => Translation
   ],
   [1, (number) => kvWrite({ type: 'grantLease', lease: FIRST_LEASE + BigInt(number), ttlMs: 500 })],
   [1, (number) => kvWrite({ type: 'revokeLease', lease: FIRST_LEASE + BigInt(number) })],
-]
-
-const KINDS_WITH_LARGE: typeof KINDS = [
-  ...KINDS,
   [
     1,
     (number) =>
@@ -124,9 +120,7 @@ export class SessionlessWrites {
   #send(node: SimulatedNode, isSurvivor: boolean): void {
     const [world, rng] = [this.#world, this.#rng]
     const number = this.#writes.size + 1
-    // Over a narrow uplink, replicating a few large writes takes longer than any call waits.
-    const kinds = world.plan.swarm?.features.has('bandwidth') ? KINDS : KINDS_WITH_LARGE
-    const translation = rng.weighted(kinds, ([weight]) => weight)[1](number)
+    const translation = rng.weighted(KINDS, ([weight]) => weight)[1](number)
     const { path, request } = translation
     const write: Write = { name: `write ${number} (${path} at ${node.id})` }
     this.#writes.set(number, write)

@@ -5,6 +5,7 @@ import { MAX_REQUEST_ITEMS } from '../../wire/keys/reads.ts'
 import { type CallOptions, checkCount, checkObject } from '../calls/arguments.ts'
 import { currentMoment, maxElapsedMs, type Moment, suspendedMs } from './moment.ts'
 import { promiseOf } from '../calls/promise.ts'
+import type { Dispatcher } from '../dispatch/dispatcher.ts'
 import type { FollowedCluster } from '../dispatch/followed-cluster.ts'
 import type { Requests } from '../calls/requests.ts'
 import { isOutage } from '../calls/retry.ts'
@@ -112,13 +113,21 @@ export class LeaseHolder {
   readonly #upkeep: Requests
   readonly #clock: Clock
   readonly #tokens: TokenRenewal | undefined
+  readonly #dispatcher: Pick<Dispatcher, 'leaderEndpoint'>
   readonly #held = new Set<HeldLease>()
   #timer: Timer | undefined
   #timerAt = Infinity
   #suspensionTimer: Timer | undefined
   #closed = false
 
-  constructor(cluster: FollowedCluster, requests: Requests, clock: Clock, tokens?: TokenRenewal) {
+  constructor(
+    cluster: FollowedCluster,
+    requests: Requests,
+    dispatcher: Pick<Dispatcher, 'leaderEndpoint'>,
+    clock: Clock,
+    tokens?: TokenRenewal,
+  ) {
+    this.#dispatcher = dispatcher
     this.#tokens = tokens
     this.#requests = requests
     this.#upkeep = requests.outlivingClose()
@@ -196,6 +205,14 @@ export class LeaseHolder {
     return this.#closed && this.#held.size === 0
   }
 
+  /** Why renewals get no response. */
+  get #obstacle(): string {
+    if (this.#tokens?.outage !== undefined) return this.#tokens.outage
+    return this.#dispatcher.leaderEndpoint === undefined
+      ? 'the cluster was unreachable or had no leader'
+      : 'the leader was connected, but too slow; its network or disk may be overloaded'
+  }
+
   #hold(held: HeldLease): Lease {
     const { id, ttlMs, ended } = held
     held.roundTripMs = this.#clock.now() - held.sentAt.monotonicMs
@@ -258,7 +275,7 @@ export class LeaseHolder {
     for (const held of this.#held) {
       const safeUntil = held.sentAt.monotonicMs + held.ttlMs * SAFE_FRACTION
       if (safeUntil <= now) {
-        this.#abandon(held, renewalError(held, lateMs, this.#tokens?.outage))
+        this.#abandon(held, renewalError(held, lateMs, this.#obstacle))
       } else if (held.renewAt - held.ttlMs * BATCH_FRACTION <= now) {
         due.push(held)
         next = Math.min(next, safeUntil)
@@ -355,16 +372,10 @@ function suspensionError({ id }: HeldLease): BalsaError {
 }
 
 /** The cause of a lease's loss, when no renewal has succeeded in time. */
-function renewalError(
-  { id, ttlMs, refusal }: HeldLease,
-  lateMs: number,
-  tokenOutage: string | undefined,
-): BalsaError {
+function renewalError({ id, ttlMs, refusal }: HeldLease, lateMs: number, obstacle: string): BalsaError {
   if (refusal !== undefined) return refusal
   const wasPaused = lateMs > ttlMs * RENEW_FRACTION
-  const cause = wasPaused
-    ? 'this process was paused, or its event loop was blocked'
-    : (tokenOutage ?? 'the cluster was unreachable or had no leader')
+  const cause = wasPaused ? 'this process was paused, or its event loop was blocked' : obstacle
   return new TimeoutError(`lease ${id} could not be renewed in time: ${cause}`, {
     diagnosis: wasPaused ? 'PROCESS_PAUSED' : undefined,
   })

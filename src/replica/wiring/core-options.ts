@@ -1,4 +1,5 @@
 import { MAX_CLOCK_DRIFT } from '../../common/clock.ts'
+import { WINDOW_MS } from '../../raft/send-window.ts'
 import type { RaftOptions } from '../../raft/state.ts'
 import type { NodeConfig } from '../../config/config.ts'
 import { bufferBytes } from '../../config/memory-buffers.ts'
@@ -44,6 +45,7 @@ export function coreOptions(config: NodeConfig, { initial, seed, heldWrites }: C
     maxAppendBytes: MAX_APPEND_BYTES,
     maxInFlightBytes: bufferBytes('entriesInFlight', config),
     maxInFlightEntries: MAX_IN_FLIGHT_ENTRIES,
+    inFlightTicks: Math.ceil(WINDOW_MS / tickMs),
     maxTailBytes: config.logTailBytes,
     maxApplyBytes: MAX_APPLY_BYTES,
     seed,

@@ -1,3 +1,4 @@
+import { MIN_WINDOW_BYTES } from '../../raft/send-window.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
 import type { Acknowledger } from './acknowledger.ts'
 
@@ -42,6 +43,7 @@ const MIN_BUSY_SHARE = 0.4
 export const WAIT_REASONS = Object.freeze([
   'weight',
   'uncommitted',
+  'network',
   'transfer',
   'disk',
   'applier',
@@ -59,7 +61,9 @@ export interface Wait {
 
 /** The rest of the leader, as far as it affects batches. */
 export interface LeaderState {
-  readonly isTransferring: boolean
+  /** The bytes of new entries that a majority could be sent now. */
+  readonly sendableBytes: number
+  isTransferring: boolean
   /** True while the log is being written, so that another batch could only wait for the next write. */
   readonly isWritingLog: boolean
   /** True if committed entries have not been applied yet. */
@@ -106,6 +110,8 @@ export class BatchPlanner {
   decide(now: number, queued: readonly PendingWrite[], leader: LeaderState): 'propose' | Wait {
     if (queued.length === 0) return { reason: 'weight' }
     if (!this.hasRoom) return { reason: 'uncommitted' }
+    // On a narrow link, writes should wait in the queue, where a small one can overtake large ones.
+    if (this.#appended.bytes >= MIN_WINDOW_BYTES && leader.sendableBytes <= 0) return { reason: 'network' }
     if (leader.isTransferring) return { reason: 'transfer' }
     if (leader.isWritingLog) return { reason: 'disk' }
     if (leader.isApplierBehind) this.#startTrial(now, queued)
@@ -142,9 +148,11 @@ export class BatchPlanner {
   }
 
   /** Chooses the next batch. Returns undefined if it takes the whole queue. */
-  split(queued: readonly PendingWrite[], queuedBytes: number): Split | undefined {
-    const maxBytes =
+  split(queued: readonly PendingWrite[], queuedBytes: number, leader: LeaderState): Split | undefined {
+    let maxBytes =
       queued.length > SHARED_BATCH_WRITES ? this.#batchBytes(queued, queuedBytes) : MAX_BATCH_BYTES
+    if (queuedBytes > MIN_WINDOW_BYTES)
+      maxBytes = Math.min(maxBytes, Math.max(leader.sendableBytes, MIN_WINDOW_BYTES))
     if (this.#trialBatches > 0) this.#trialBatches--
     const split = queuedBytes <= maxBytes ? undefined : fairBatch(queued, maxBytes)
     this.#backlogged = split === undefined ? NO_SOURCES : new Set(split.rest.map(sourceOf))

@@ -112,8 +112,8 @@ export class Proposals {
   }
 
   /** Returns the writes to propose now, in order. The caller must then call `placed`. */
-  next(now: number, leader: Pick<LeaderState, 'busyMs'>): readonly PendingWrite[] {
-    const split = this.#planner.split(this.#queued, this.#queuedBytes)
+  next(now: number, leader: LeaderState): readonly PendingWrite[] {
+    const split = this.#planner.split(this.#queued, this.#queuedBytes, leader)
     this.#batch = split?.batch ?? this.#queued
     this.#queued = split?.rest ?? []
     const stamped = this.#stamper?.stamp(this.#batch) ?? this.#batch

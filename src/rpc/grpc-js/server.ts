@@ -1,4 +1,5 @@
 import type { MethodDefinition, Server, ServerDuplexStream, ServiceDefinition } from '@grpc/grpc-js'
+import type { Http2Server } from 'node:http2'
 import type { Duplex } from 'node:stream'
 import type { ConnectionListener } from '../http2/connection.ts'
 import { ErrorCode, FRAME_HEADER_BYTES, PREFACE } from '../http2/frames.ts'
@@ -38,7 +39,7 @@ class ServerConnection extends GrpcJsConnection<ServerCall> implements IncomingC
     options: Parameters<ServerStack>[2],
   ) {
     super(listener)
-    const { backlog, limits, paths } = options
+    const { backlog, limits, paths, windowBytes } = options
     const server = new grpc.Server({
       ...sharedOptions(options),
       ...(limits && { 'grpc.max_concurrent_streams': limits.streams }),
@@ -60,9 +61,9 @@ class ServerConnection extends GrpcJsConnection<ServerCall> implements IncomingC
     for (const path of paths) server.register(path, handle, asBytes, asBytes, 'bidi')
     afterGreeting(socket, () => listener.ready?.())
     // If the port has TLS, the socket has already passed it.
-    server
-      .createConnectionInjector(grpc.ServerCredentials.createInsecure())
-      .injectConnection(this.bridge(socket, PREFACE.length))
+    const injector = server.createConnectionInjector(grpc.ServerCredentials.createInsecure())
+    if (windowBytes !== undefined) setWindow(server, windowBytes)
+    injector.injectConnection(this.bridge(socket, PREFACE.length))
     this.#server = server
   }
 
@@ -78,6 +79,18 @@ class ServerConnection extends GrpcJsConnection<ServerCall> implements IncomingC
 
   protected release(): void {
     this.#server.forceShutdown()
+  }
+}
+
+/**
+ * grpc-js has this option only for clients, so this uses a private field. Without that field, the window stays at 64 KiB,
+ * which is slow between distant nodes.
+ */
+function setWindow(server: Server, bytes: number): void {
+  const { http2Servers } = server as unknown as { http2Servers?: Map<Http2Server, unknown> }
+  for (const http2Server of http2Servers?.keys() ?? []) {
+    http2Server.updateSettings({ initialWindowSize: bytes })
+    http2Server.on('session', (session) => session.setLocalWindowSize(bytes))
   }
 }
 

@@ -6,6 +6,7 @@ import { type LeaderState, WAIT_REASONS, type WaitReason } from '../../../src/re
 import { Proposals } from '../../../src/replica/writes/proposals.ts'
 
 const IDLE: LeaderState = {
+  sendableBytes: Infinity,
   isTransferring: false,
   isWritingLog: false,
   hasUnapplied: false,
@@ -31,6 +32,7 @@ const COMPETING = [...writes(500), ...writes(1, { session: 2 })]
 const ROWS: Record<WaitReason, Row> = {
   weight: { before: writes(1, { weight: 2 }), after: writes(1, { weight: 1 }) },
   uncommitted: { before: writes(1, { data: new Uint8Array(4 * 2 ** 20) }) },
+  network: { before: writes(1, { data: new Uint8Array(500_000) }), leader: { sendableBytes: 0 } },
   transfer: { before: writes(1), leader: { isTransferring: true } },
   disk: { before: writes(1), leader: { isWritingLog: true } },
   applier: { before: COMPETING, leader: { hasUnapplied: true }, ms: Infinity },
@@ -48,6 +50,16 @@ function prepare({ before, after = writes(1) }: Row): Proposals {
 }
 
 describe('the next batch', () => {
+  it('over a narrow link has the oldest write and the small ones of other clients', () => {
+    const large = writes(8, { data: new Uint8Array(300_000) })
+    const proposals = prepare({ before: writes(1), after: [...large, ...writes(1, { session: 2 })] })
+    const batch = proposals.next(10, { ...IDLE, sendableBytes: 1000 })
+    assert.deepEqual(
+      batch.map(({ data }) => data.length),
+      [300_000, 100],
+    )
+  })
+
   for (const reason of WAIT_REASONS)
     it(`waits because of ${reason}, which counts once`, () => {
       const { leader, ms } = ROWS[reason]

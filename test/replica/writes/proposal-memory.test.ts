@@ -10,7 +10,7 @@ it('a leader releases applied writes although later ones are always pending', as
   const written = Array.from({ length: 20 }, (_, i) => {
     const data = new Uint8Array(1000)
     proposals.add({ kind: EntryKind.Command, data })
-    proposals.next(0, {})
+    proposals.next(0, { sendableBytes: Infinity })
     proposals.placed(i + 1)
     if (i > 0) proposals.applied({ index: i } as LogEntry, {} as ApplyResult)
     return new WeakRef(data)

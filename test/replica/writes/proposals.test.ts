@@ -40,7 +40,7 @@ function call(name: string, ended: string[], bytes = 10, session?: number): Pend
 
 /** Assigns log indexes, starting at `first`, to the proposals that are next. Returns how many. */
 function place(waiting: Proposals, first: number): number {
-  const { length } = waiting.next(0, {})
+  const { length } = waiting.next(0, { sendableBytes: Infinity })
   waiting.placed(first)
   return length
 }
@@ -131,7 +131,7 @@ describe('proposals', () => {
     const ended: string[] = []
     const waiting = proposals()
     waiting.add(call('a', ended))
-    waiting.next(0, {})
+    waiting.next(0, { sendableBytes: Infinity })
     waiting.failAll(NOT_EXECUTED, UNKNOWN)
     assert.deepEqual(ended, ['a: not executed'])
     assert.equal(waiting.waiting, 0)
@@ -170,17 +170,17 @@ describe('proposals', () => {
       for (let i = 0; i < 500; i++) waiting.add(call('', [], 100, 1))
     }
     flood()
-    assert.equal(waiting.next(0, {}).length, 500)
+    assert.equal(waiting.next(0, { sendableBytes: Infinity }).length, 500)
     waiting.placed(1)
     flood()
     assert.equal(waiting.decide(0, LEADER), 'propose')
     const occasional = call('', [], 100, 2)
     waiting.add(occasional)
-    const batch = waiting.next(0, {})
+    const batch = waiting.next(0, { sendableBytes: Infinity })
     assert.ok(batch.includes(occasional) && batch.length < 100, `${batch.length} writes`)
     waiting.placed(501)
     assert.deepEqual(waiting.decide(0, LEADER), { reason: 'fairness', ms: 25 })
-    assert.ok(waiting.next(0, {}).length < 100)
+    assert.ok(waiting.next(0, { sendableBytes: Infinity }).length < 100)
   })
 
   it('go in a few small batches when the leader falls behind several clients, but only every few seconds', () => {
@@ -191,7 +191,7 @@ describe('proposals', () => {
       for (let count = 0; ; count++) {
         for (let i = 0; i < 200; i++) waiting.add(call('', [], 100, 1 + (i % clients)))
         waiting.decide(now, { ...LEADER, isApplierBehind: count === 0 })
-        const { length } = waiting.next(0, {})
+        const { length } = waiting.next(0, { sendableBytes: Infinity })
         waiting.placed(index)
         index += length
         if (length >= 200) return count
@@ -216,7 +216,7 @@ describe('proposals', () => {
       [false, true, false],
     )
     waiting.add(modest)
-    assert.ok(waiting.next(0, {}).includes(modest))
+    assert.ok(waiting.next(0, { sendableBytes: Infinity }).includes(modest))
     for (let i = 0; i < 3; i++) waiting.add(from(3, MiB / 2))
     assert.equal(waiting.hasRoomFor(from(4, 10)), false, 'the reserve is limited, too')
   })

@@ -1,0 +1,49 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { Outcome, warmCluster } from './support.ts'
+
+/** A leader that responds to writes only when the test says so, and 16 puts of 500 KB. */
+async function heavyWriter(timeoutMs = 60_000) {
+  const { client, clock, n1 } = await warmCluster(timeoutMs)
+  const held: Parameters<typeof n1.serve>[0][] = []
+  n1.sendsKeepalives = true
+  n1.handler = (request) => (request.body.type === 'command' ? void held.push(request) : n1.serve(request))
+  const puts = Array.from({ length: 16 }, (_, i) => new Outcome(client.put(`k${i}`, Buffer.alloc(500_000))))
+  const respondAfter = async (ms: number) => {
+    await clock.advance(ms)
+    for (const request of held.splice(0)) n1.respond([request.id, n1.serve(request)])
+    await clock.advance(10)
+  }
+  await clock.advance(10)
+  return { client, clock, held, puts, respondAfter }
+}
+
+describe('large writes of one client', () => {
+  it('go one at a time over a narrow link, and let a read pass', async () => {
+    const { client, clock, held, puts, respondAfter } = await heavyWriter()
+    for (let i = 0; i < 16; i++) {
+      assert.equal(held.length, 1)
+      const get = new Outcome(client.get('warm'))
+      await clock.advance(10)
+      assert.ok(get.value)
+      await respondAfter(1200)
+    }
+    assert.ok(puts.every(({ value }) => value !== undefined))
+  })
+
+  it('all follow the first over a wide link', async () => {
+    const { held, respondAfter } = await heavyWriter()
+    await respondAfter(30)
+    assert.equal(held.length, 15)
+  })
+
+  it('are known not to be applied if they time out before their turn', async () => {
+    const { clock, held, puts } = await heavyWriter(1000)
+    await clock.advance(1500)
+    assert.equal(held.length, 1)
+    assert.deepEqual(
+      puts.map(({ error }) => error?.code),
+      ['OUTCOME_UNKNOWN', ...Array<string>(15).fill('TIMEOUT')],
+    )
+  })
+})
