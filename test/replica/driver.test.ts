@@ -203,12 +203,13 @@ describe('group commit', () => {
     const [small] = writes(1)
     driven.driver.write(small!)
     await driven.clock.settle()
-    assert.equal(appended().slice(before).join(''), 'LsLLL', 'the fifth waits for a commit')
+    assert.equal(appended().slice(before).join(''), 'Ls', 'the second waits until the link has room')
     const { term } = driven.driver.status
     const reply = { type: 'appendReply', from: 'n2', to: 'n1', term, success: true } as const
-    await driven.receive({ ...reply, matchIndex: before + 5, conflictIndex: 0, conflictTerm: 0 })
-    assert.ok(small!.succeeded && large[3]!.succeeded)
-    assert.equal(appended().slice(before).join(''), 'LsLLLLLLL', 'and goes at once when there was one')
+    for (const matchIndex of [before + 1, before + 2])
+      await driven.receive({ ...reply, matchIndex, conflictIndex: 0, conflictTerm: 0 })
+    assert.ok(small!.succeeded && large[0]!.succeeded)
+    assert.equal(appended().slice(before).join(''), 'LsL', 'and goes at once when it has')
   })
 
   it('responds to each write once, with its own result, in log order', async () => {
