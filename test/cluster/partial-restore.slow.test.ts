@@ -37,9 +37,12 @@ for (const [source, format, flags] of SOURCES)
         await until('the warning', () =>
           site.log.some((line) => line.startsWith(first) && line.endsWith(waiting)),
         )
-        const { exitCode, text } = await site.at(first, 'status')
-        assert.equal(exitCode, 3)
-        assert.match(text, /lacks the restored data/)
+        // The warning may come before the node has reached the others.
+        await until('the reason', async () => {
+          const { exitCode, text } = await site.at(first, 'status')
+          assert.equal(exitCode, 3)
+          return text.includes('lacks the restored data')
+        })
         assert.deepEqual(
           site.log.filter((line) => /^n[123]: (this node is the leader|following)/.test(line)),
           [],
