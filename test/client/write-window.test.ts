@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { BalsaError } from '../../src/common/errors.ts'
 import { Outcome, warmCluster } from './support.ts'
 
 /** A leader that responds to writes only when the test says so, and 16 puts of 500 KB. */
@@ -42,7 +43,7 @@ describe('large writes of one client', () => {
     await clock.advance(1500)
     assert.equal(held.length, 1)
     assert.deepEqual(
-      puts.map(({ error }) => error?.code),
+      puts.map(({ error }) => (error as BalsaError).code),
       ['OUTCOME_UNKNOWN', ...Array<string>(15).fill('TIMEOUT')],
     )
   })

@@ -4,15 +4,9 @@ import { EntryKind } from '../../../src/raft/types.ts'
 import type { PendingWrite } from '../../../src/replica/pending.ts'
 import { type LeaderState, WAIT_REASONS, type WaitReason } from '../../../src/replica/writes/batch-planner.ts'
 import { Proposals } from '../../../src/replica/writes/proposals.ts'
+import { IDLE as UNMEASURED } from './idle-leader.ts'
 
-const IDLE: LeaderState = {
-  sendableBytes: Infinity,
-  isTransferring: false,
-  isWritingLog: false,
-  hasUnapplied: false,
-  isApplierBehind: false,
-  busyMs: 0,
-}
+const IDLE = { ...UNMEASURED, busyMs: 0 }
 
 function writes(count: number, traits: Partial<PendingWrite> = {}): PendingWrite[] {
   const write = { kind: EntryKind.Command, data: new Uint8Array(100), session: 1, request: undefined }

@@ -6,18 +6,13 @@ import { fairBatch } from '../../../src/replica/writes/batch-planner.ts'
 import { Proposals } from '../../../src/replica/writes/proposals.ts'
 import { leadershipLost, notLeader } from '../../../src/replica/refusals.ts'
 import { refusal } from '../../../src/wire/errors/error-detail.ts'
+import { IDLE } from './idle-leader.ts'
 
 const NOT_EXECUTED = notLeader({ role: 'follower', term: 2, leader: undefined }, () => '')
 const UNKNOWN = leadershipLost('this node no longer leads')
 const DONE = { revision: 1, succeeded: true, current: undefined, session: 0 }
 
-const LEADER = {
-  isTransferring: false,
-  isWritingLog: false,
-  hasUnapplied: false,
-  isApplierBehind: false,
-  busyMs: 0,
-}
+const LEADER = { ...IDLE, busyMs: 0 }
 
 const MiB = 1024 * 1024
 
@@ -40,7 +35,7 @@ function call(name: string, ended: string[], bytes = 10, session?: number): Pend
 
 /** Assigns log indexes, starting at `first`, to the proposals that are next. Returns how many. */
 function place(waiting: Proposals, first: number): number {
-  const { length } = waiting.next(0, { sendableBytes: Infinity })
+  const { length } = waiting.next(0, IDLE)
   waiting.placed(first)
   return length
 }
@@ -131,7 +126,7 @@ describe('proposals', () => {
     const ended: string[] = []
     const waiting = proposals()
     waiting.add(call('a', ended))
-    waiting.next(0, { sendableBytes: Infinity })
+    waiting.next(0, IDLE)
     waiting.failAll(NOT_EXECUTED, UNKNOWN)
     assert.deepEqual(ended, ['a: not executed'])
     assert.equal(waiting.waiting, 0)
@@ -170,17 +165,17 @@ describe('proposals', () => {
       for (let i = 0; i < 500; i++) waiting.add(call('', [], 100, 1))
     }
     flood()
-    assert.equal(waiting.next(0, { sendableBytes: Infinity }).length, 500)
+    assert.equal(waiting.next(0, IDLE).length, 500)
     waiting.placed(1)
     flood()
     assert.equal(waiting.decide(0, LEADER), 'propose')
     const occasional = call('', [], 100, 2)
     waiting.add(occasional)
-    const batch = waiting.next(0, { sendableBytes: Infinity })
+    const batch = waiting.next(0, IDLE)
     assert.ok(batch.includes(occasional) && batch.length < 100, `${batch.length} writes`)
     waiting.placed(501)
     assert.deepEqual(waiting.decide(0, LEADER), { reason: 'fairness', ms: 25 })
-    assert.ok(waiting.next(0, { sendableBytes: Infinity }).length < 100)
+    assert.ok(waiting.next(0, IDLE).length < 100)
   })
 
   it('go in a few small batches when the leader falls behind several clients, but only every few seconds', () => {
@@ -191,7 +186,7 @@ describe('proposals', () => {
       for (let count = 0; ; count++) {
         for (let i = 0; i < 200; i++) waiting.add(call('', [], 100, 1 + (i % clients)))
         waiting.decide(now, { ...LEADER, isApplierBehind: count === 0 })
-        const { length } = waiting.next(0, { sendableBytes: Infinity })
+        const { length } = waiting.next(0, IDLE)
         waiting.placed(index)
         index += length
         if (length >= 200) return count
@@ -216,7 +211,7 @@ describe('proposals', () => {
       [false, true, false],
     )
     waiting.add(modest)
-    assert.ok(waiting.next(0, { sendableBytes: Infinity }).includes(modest))
+    assert.ok(waiting.next(0, IDLE).includes(modest))
     for (let i = 0; i < 3; i++) waiting.add(from(3, MiB / 2))
     assert.equal(waiting.hasRoomFor(from(4, 10)), false, 'the reserve is limited, too')
   })
