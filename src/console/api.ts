@@ -48,6 +48,7 @@ export interface Session {
   /** In hexadecimal. Empty until the cluster has one. */
   readonly clusterIdentity: string
   readonly version: string
+  readonly hasLeader: boolean
   /** `open` if access control is off. `insecure` if a login is required but the password would be sent unencrypted. */
   readonly access: 'open' | 'logged-in' | 'logged-out' | 'insecure'
   readonly user?: string | undefined

@@ -19,7 +19,8 @@ export function sessionMethods(deps: ConsoleDeps): Methods<'session' | 'login' |
       const { accessControl } = replica
       const { clusterName, version } = description
       const clusterIdentity = Buffer.from(replica.cluster.identity ?? []).toString('hex')
-      const node = { node: config.id, clusterName, clusterIdentity, version }
+      const hasLeader = replica.status.leader !== undefined
+      const node = { node: config.id, clusterName, clusterIdentity, version, hasLeader }
       const addresses = addressesFor(deps, pageOrigin)
       if (!accessControl.enabled) return { ...node, addresses, access: 'open' }
       const refusal = accessControl.refusalOf(user, ANY_USER)

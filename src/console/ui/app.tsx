@@ -1,7 +1,7 @@
 import './app.css'
 import { useErrorBoundary, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { forgetToken, issuedToken, useCall } from './calls.ts'
-import { ErrorNotice } from './components.tsx'
+import { ErrorNotice, HasLeader } from './components.tsx'
 import { Login } from './login.tsx'
 import { Logout } from './logout.tsx'
 import { OtherNodes } from './other-nodes.tsx'
@@ -75,11 +75,19 @@ export function App() {
         ) : (
           <ErrorNotice error={error} />
         )}
+        {session?.hasLeader === false && error === undefined && (
+          <p class="notice bad app-outage" role="status">
+            <strong>{session.node} has no leader.</strong> Until a majority of the nodes can reach each other,
+            nothing can be changed, and this page may be out of date.
+          </p>
+        )}
         {session &&
           (isOtherCluster(session) ? (
             <OtherCluster />
           ) : hasAccess ? (
-            <Content key={page?.name} {...{ page, params, session }} />
+            <HasLeader.Provider value={session.hasLeader}>
+              <Content key={page?.name} {...{ page, params, session }} />
+            </HasLeader.Provider>
           ) : (
             <Login session={session} onLogin={reload} />
           ))}

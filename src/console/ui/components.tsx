@@ -1,8 +1,20 @@
-import type { ComponentChildren } from 'preact'
-import { useId, useLayoutEffect, useRef } from 'preact/hooks'
+import { type ComponentChildren, createContext } from 'preact'
+import { useContext, useId, useLayoutEffect, useRef } from 'preact/hooks'
+import { CallError } from './calls.ts'
+
+/** False while the application shell shows its banner for an outage. */
+export const HasLeader = createContext(true)
 
 /** Shows an error, if any, and announces it to screen readers. */
 export function ErrorNotice({ error }: { readonly error: Error | undefined }) {
+  const hasLeader = useContext(HasLeader)
+  const isOutage = error instanceof CallError && ['UNAVAILABLE', 'NOT_LEADER', 'TIMEOUT'].includes(error.code)
+  if (!hasLeader && isOutage && !error.outcomeUnknown)
+    return (
+      <p class="muted" role="alert">
+        This needs a leader.
+      </p>
+    )
   return error === undefined ? null : (
     <p class="notice bad" role="alert">
       {error.message}

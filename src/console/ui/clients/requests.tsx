@@ -3,6 +3,7 @@ import { formatBytes, formatCount, formatDuration } from '../../../common/format
 import type { HotKeyRow, SlowRequestRow } from '../../clients/types.ts'
 import { MoreRows, ROW_STEPS } from '../live-list.tsx'
 import { type Column, KeyLink, Table, Untrusted } from '../table.tsx'
+import { localTime } from '../keys/when.tsx'
 
 interface ListProps<Row> {
   readonly rows: readonly Row[]
@@ -100,7 +101,7 @@ export function SlowRequests({ rows, find }: ListProps<SlowRequestRow>) {
         return longest && `${longest.name} ${formatDuration(longest.micros / 1000)}`
       },
     },
-    { title: 'Finished', kind: 'number', cell: ({ atMs }) => new Date(atMs).toLocaleTimeString() },
+    { title: 'Finished', kind: 'number', cell: ({ atMs }) => localTime(atMs) },
   ]
   return (
     <section class="card">

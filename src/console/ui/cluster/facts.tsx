@@ -3,6 +3,7 @@ import { formatBytes, formatCount, formatDuration } from '../../../common/format
 import { isArchiveFailing, isStandbyFailing, isStandbyLagging } from '../../../health/progress.ts'
 import { describeArchive, describeStandby } from '../../../health/summaries.ts'
 import type { ClusterState } from './use-cluster.ts'
+import { localTime } from '../keys/when.tsx'
 
 /** What applies to the whole cluster: totals, access control, the archive, and the source of a standby. */
 export function Facts({ overview }: { readonly overview: ClusterState }) {
@@ -58,7 +59,7 @@ function Archive({ archive }: Pick<ClusterState, 'archive'>) {
     <Fact title="Archive" state={isFailing ? 'failing' : 'on'} tone={isFailing ? 'bad' : 'good'}>
       <p>{describeArchive(archive)}</p>
       <p class="muted">
-        {archive.baseAtMs > 0 && `Last base backup: ${new Date(archive.baseAtMs).toLocaleString()}. `}
+        {archive.baseAtMs > 0 && `Last base backup: ${localTime(archive.baseAtMs)}. `}
         Restore points are kept for {formatDuration(archive.keepMs)}.
       </p>
       <p class="muted" title={archive.recipients.join('\n')}>

@@ -13,6 +13,7 @@ import { Facts } from './facts.tsx'
 import { Plots, Swatch } from './plots.tsx'
 import { TransferLeadership } from './transfer.tsx'
 import { type ClusterState, useCluster } from './use-cluster.ts'
+import { localTime } from '../keys/when.tsx'
 
 /** The Cluster page: the nodes, their health and their load. */
 export function ClusterPage({ session }: PageProps) {
@@ -86,8 +87,7 @@ function DisconnectedNotice({
   const silent = addressOf(self, session) ? `${self}, which serves this page,` : location.host
   return (
     <p class="notice bad cluster-lost" role="alert">
-      <strong>{silent} is not responding.</strong> Showing data as of {new Date(at).toLocaleTimeString()}.
-      Reconnecting…{' '}
+      <strong>{silent} is not responding.</strong> Showing data as of {localTime(at)}. Reconnecting…{' '}
       <OtherNodes
         session={session}
         wasUp={({ id }) => nodes.some((node) => node.id === id && node.reachable)}

@@ -7,6 +7,7 @@ import {
 } from '../../../health/activity.ts'
 import type { Sample } from '../../cluster/messages.ts'
 import type { ClusterState } from './use-cluster.ts'
+import { localTime } from '../keys/when.tsx'
 
 const TITLES: Readonly<Record<ActivityMetric, string>> = Object.freeze({
   readsPerSecond: 'Reads per second',
@@ -40,9 +41,7 @@ export function Plots({ overview }: { readonly overview: ClusterState }) {
     <>
       <div class="cluster-activity">
         <h2>Activity</h2>
-        {hoverAgeMs !== undefined && (
-          <span class="muted">at {new Date(overview.at - hoverAgeMs).toLocaleTimeString()}</span>
-        )}
+        {hoverAgeMs !== undefined && <span class="muted">at {localTime(overview.at - hoverAgeMs)}</span>}
         <select
           aria-label="Time range"
           value={spanMs}

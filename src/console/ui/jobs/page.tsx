@@ -7,6 +7,7 @@ import { pluralize } from '../keys/labels.ts'
 import { href, type PageProps } from '../route.ts'
 import { type Column, KeyLink, Table, Untrusted } from '../table.tsx'
 import { useJobs } from './use-jobs.ts'
+import { localTime } from '../keys/when.tsx'
 
 interface JobRow extends JobInfo {
   readonly leftMs: number | undefined
@@ -88,7 +89,7 @@ const COLUMNS: readonly Column<JobRow>[] = [
   {
     title: 'Started',
     hint: "By the job's own clock",
-    cell: ({ attempt }) => (attempt ? new Date(attempt.startedAtMs).toLocaleString() : '-'),
+    cell: ({ attempt }) => (attempt ? localTime(attempt.startedAtMs) : '-'),
   },
   { title: 'Duration', kind: 'number', cell: ({ attempt }) => formatIfKnown(attempt?.durationMs) },
   { title: 'Attempts', kind: 'number', cell: ({ attempt }) => attempt?.attempts ?? '-' },
@@ -106,8 +107,7 @@ const COLUMNS: readonly Column<JobRow>[] = [
         <>
           <Untrusted text={attempt.lastFailure.message} />
           <small>
-            <Untrusted text={attempt.lastFailure.host} />,{' '}
-            {new Date(attempt.lastFailure.startedAtMs).toLocaleString()}
+            <Untrusted text={attempt.lastFailure.host} />, {localTime(attempt.lastFailure.startedAtMs)}
           </small>
         </>
       ),

@@ -1,38 +1,31 @@
 import { useEffect, useState } from 'preact/hooks'
-import type { ResponseOf } from '../../api.ts'
 import type { Bytes, ChangedKey, ChangePeriod } from '../../keys/types.ts'
 import { call } from '../calls.ts'
+import { continueSearch, rowsOf, startSearch } from './change-windows.ts'
 
-type Found = ResponseOf<'changedKeys'>
+interface ChangedKeys {
+  readonly rows: readonly ChangedKey[]
+  /** The newest revision that has not been read completely. Undefined at the end. */
+  readonly unread: number | undefined
+  readonly isRestricted: boolean
+  readonly error: Error | undefined
+}
 
-/** Reads a period's history until it ends, or `limit` keys have been found. A higher limit continues from there. */
-export function useChangedKeys(
-  prefix: Bytes,
-  { from, until }: ChangePeriod,
-  limit: number,
-): Found & { error: Error | undefined } {
-  const [found, setFound] = useState<Found>({ rows: [], next: { from, skip: 0 }, isRestricted: false })
+/** Reads a period's history backward until it ends, or `limit` keys have been found. A higher limit continues from there. */
+export function useChangedKeys(prefix: Bytes, period: ChangePeriod, limit: number): ChangedKeys {
+  const [{ search, isRestricted }, setFound] = useState({ search: startSearch(period), isRestricted: false })
   const [error, setError] = useState<Error>()
+  const rows = rowsOf(search)
+  const { window } = search
   useEffect(() => {
-    const { rows, next } = found
-    if (next === undefined || rows.length >= limit) return
+    if (window === undefined || rows.length >= limit) return
     const controller = new AbortController()
-    call('changedKeys', { prefix, until, ...next }, controller.signal).then(
-      (page) => setFound({ ...page, rows: merge(rows, page.rows) }),
+    call('changedKeys', { prefix, until: window.until, ...window.next }, controller.signal).then(
+      (page) =>
+        setFound({ search: continueSearch(search, period.from, page), isRestricted: page.isRestricted }),
       (failure: Error) => setError(controller.signal.aborted ? undefined : failure),
     )
     return () => controller.abort()
-  }, [found, limit])
-  return { ...found, error }
-}
-
-/** Returns one row per key, with the latest change first. */
-function merge(older: readonly ChangedKey[], newer: readonly ChangedKey[]): ChangedKey[] {
-  const rows = new Map(older.map((row) => [row.key, row]))
-  for (const row of newer) {
-    const earlier = rows.get(row.key)
-    const { before, firstRevision } = earlier ?? row
-    rows.set(row.key, { ...row, before, firstRevision, count: row.count + (earlier?.count ?? 0) })
-  }
-  return [...rows.values()].sort((a, b) => b.lastRevision - a.lastRevision)
+  }, [search, limit])
+  return { rows, unread: window?.until, isRestricted, error }
 }

@@ -6,6 +6,7 @@ import { Dialog, EndpointsHint, ErrorNotice } from '../components.tsx'
 import { type Column, Table } from '../table.tsx'
 import { bytesOf, escapeKey } from './bytes.ts'
 import { useChangedKeys } from './change-search.ts'
+import { KEYS_PER_STEP } from './change-windows.ts'
 import { changesCommand, undoCommand } from './commands.ts'
 import { Diff } from './diff.tsx'
 import { pluralize } from './labels.ts'
@@ -19,9 +20,6 @@ import { localTime, When } from './when.tsx'
 /** Stands for the start of the retained history. */
 const ALL = 'all'
 const PRESETS = ['5m', '15m', '1h', '1d', ALL] as const
-
-/** The search pauses after finding this many more keys. */
-const KEYS_PER_STEP = 200
 
 /** The keys under a prefix that have changed since a time. It reads history, so it refreshes only on request. */
 export function Changes({ place: { prefix, since } }: { place: UrlState }) {
@@ -123,24 +121,24 @@ function Missing({ missing, earliestMs, prefix }: MissingPeriod & { prefix: Byte
 function Results({ prefix, sinceMs, period }: Query & { period: ChangePeriod }) {
   const [limit, setLimit] = useState(KEYS_PER_STEP)
   const [compared, setCompared] = useState<ChangedKey>()
-  const { rows, next, isRestricted, error } = useChangedKeys(prefix, period, limit)
+  const { rows, unread, isRestricted, error } = useChangedKeys(prefix, period, limit)
   const keys = pluralize(rows.length, 'key') + (isRestricted ? ' that you can read' : '')
   const start = sinceMs === undefined ? 'in the retained history' : `since ${localTime(sinceMs)}`
   const commands = {
     'Equivalent command': changesCommand(prefix, sinceMs === undefined ? period.from : formatTime(sinceMs)),
     ...(rows.length > 0 &&
-      next === undefined && { 'Undo, except for keys with a lease': undoCommand(prefix, period) }),
+      unread === undefined && { 'Undo, except for keys with a lease': undoCommand(prefix, period) }),
   }
   return (
     <>
       <ErrorNotice error={error} />
       <div class="keys-bar">
-        <span class={next ? 'notice warn' : 'muted'} aria-live="polite">
+        <span class={unread ? 'notice warn' : 'muted'} aria-live="polite">
           {keys} changed {start}
-          {next && `, up to revision ${next.from} of ${period.until}. Later changes are not included yet`}.
+          {unread && `, back to revision ${unread}. Earlier changes are not included yet`}.
         </span>
-        {next && rows.length >= limit && (
-          <button onClick={() => setLimit(limit + KEYS_PER_STEP)}>Continue</button>
+        {unread && rows.length >= limit && (
+          <button onClick={() => setLimit(rows.length + KEYS_PER_STEP)}>Continue</button>
         )}
       </div>
       <Table

@@ -11,6 +11,7 @@ import {
   type Times,
 } from '../../keys/types.ts'
 import { call, nextPoll, pause } from '../calls.ts'
+import { localTime } from './when.tsx'
 
 // Polling that `useCall` cannot handle, because each request depends on the previous response.
 
@@ -169,7 +170,7 @@ export function useSizes(prefix: Bytes, writes: number): { sizes: Sizes | undefi
   const isOld = error !== undefined || Date.now() - shown.startedAt > 2 * MIN_MEASURE_INTERVAL_MS
   return {
     sizes: shown.sizes,
-    note: isOld ? `sizes as of ${new Date(shown.startedAt).toLocaleTimeString()}` : '',
+    note: isOld ? `sizes as of ${localTime(shown.startedAt)}` : '',
   }
 }
 

@@ -1,0 +1,26 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { BROWSER, launchBrowser, openConsole } from '../support/browser.ts'
+import { TestCluster } from '../support/cluster.ts'
+import { needs } from '../support/needs.ts'
+
+describe('the console without a majority', needs(BROWSER), () => {
+  it('shows the same banner on every page, and no raw error', async () => {
+    await using browser = await launchBrowser()
+    await using cluster = await TestCluster.create()
+    for (const node of cluster.nodes) node.start()
+    await cluster.until('all nodes to have a leader', () =>
+      cluster.nodes.every(({ log }) => /"leader":"n\d"/.test(log)),
+    )
+    await Promise.all(['n2', 'n3'].map((id) => cluster.node(id).kill()))
+    for (const name of ['', 'keys', 'locks', 'jobs', 'clients', 'raft']) {
+      await using tab = await openConsole(browser, cluster.node('n1').clientAddress, name, {
+        expectedErrors: /status of 5/,
+      })
+      await tab.page.getByText('n1 has no leader.').waitFor()
+      if (name !== 'locks') continue
+      await tab.page.getByText('This needs a leader.').waitFor()
+      assert.equal(await tab.page.locator('.notice.bad').count(), 1)
+    }
+  })
+})
