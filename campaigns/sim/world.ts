@@ -93,6 +93,7 @@ export class World extends Stage implements WorldView {
     this.invariants = new Invariants(this.ids, broken, plan.selfRepair?.founders ?? this.voterIds)
     const permits = [1, plan.swarm?.features.has('semaphores') ? 2 : 1]
     this.locks = permits.map((each, i) => new WatchedLock(`${UNTRACKED_PREFIX}lock ${i + 1}`, broken, each))
+    this.locks[0]!.hasReaders = plan.swarm?.features.has('semaphores') === true
     this.ledger = new Ledger(broken, (change) => {
       for (const each of [...this.holders, ...this.locks]) each.changed(change)
       this.swarm?.changed(change)

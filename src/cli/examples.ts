@@ -17,7 +17,13 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   import: ['config.jsonl', 'settings.yaml --prefix app/ --dry-run'],
   changes: ['config/ --since 14:00', 'config/ --from-revision 812 --undo > undo.jsonl'],
   watch: ['jobs/', "config/ --exec 'nginx -s reload'"],
-  lock: ['deploy -- ./deploy.sh', 'nightly --wait 0s -- ./report.sh', 'builds --permits 4 -- make', 'ls'],
+  lock: [
+    'deploy -- ./deploy.sh',
+    'nightly --wait 0s -- ./report.sh',
+    'builds --permits 4 -- make',
+    'cache --mode shared -- ./read.sh',
+    'ls',
+  ],
   once: [
     'migrations/42 --remember forever -- ./migrate.sh',
     'report/2027-01-31 --remember 30d --lock locks/report -- ./report.sh',

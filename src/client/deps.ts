@@ -10,7 +10,7 @@ import type { OpenWatches } from './watches/watch.ts'
 import type { Updates } from './keys/updates.ts'
 import type { RunningTasks } from './locks/exclusive.ts'
 import type { QueueDeps } from './locks/queue.ts'
-import { type PagedScan, type Range, rangeToRead, type ScanOptions } from './keys/scan.ts'
+import { type PagedScan, type Range, rangeAfterKey, rangeToRead, type ScanOptions } from './keys/scan.ts'
 import { resultOf } from './calls/promise.ts'
 import type { RangeQuery } from '../wire/keys/range.ts'
 import type { KeyEntry } from '../wire/types.ts'
@@ -32,7 +32,8 @@ export interface ClientDeps {
 }
 
 export function queueDepsOf(deps: ClientDeps, kind: QueueDeps['kind']): QueueDeps {
-  const { dispatcher, leases, namespace, reporter, requests, runtime } = deps
+  const { dispatcher, leases, namespace, reporter, runtime } = deps
+  const requests = deps.requests.withoutFailFast()
   return {
     kind,
     namespace,
@@ -51,7 +52,7 @@ export function queueDepsOf(deps: ClientDeps, kind: QueueDeps['kind']): QueueDep
     ownerOf: (id, timeoutMs, signal) =>
       new Promise((resolve, reject) => {
         const query = { leases: [BigInt(id)], keys: true, renew: false }
-        requests.queryLeases(query, timeoutMs, ([lease]) => resolve(lease?.owner), reject, signal)
+        requests.queryLeases(query, timeoutMs, ([lease]) => resolve(lease?.owner), reject, { signal })
       }),
     scanCreated: (prefix, span, options) =>
       requests.scan('scan', namespace.range({ prefix }), options, span, (found) => namespace.entry(found)),
@@ -67,9 +68,10 @@ export function scanOf<Item>(
   overrides: Partial<RangeQuery>,
   convert: (namespace: Namespace, entry: KeyEntry) => Item,
 ): PagedScan<Item> {
-  return resultOf(method, () =>
-    requests.scan(method, namespace.range(rangeToRead(range)), options, overrides, (found) =>
+  return resultOf(method, () => {
+    const rest = rangeAfterKey(rangeToRead(range, namespace.limits), options ?? {}, namespace.limits)
+    return requests.scan(method, namespace.range(rest), options, overrides, (found) =>
       convert(namespace, found),
-    ),
-  )
+    )
+  })
 }

@@ -1,5 +1,6 @@
 import {
   checkEndpoints,
+  checkFailFast,
   checkLimits,
   checkOptions,
   checkReadFrom,
@@ -35,6 +36,7 @@ const CLIENT_OPTIONS = new Set<string>([
   'limits',
   'readFrom',
   'waitForRateLimit',
+  'failFast',
   'tls',
   'login',
   'logger',
@@ -70,9 +72,15 @@ export function createDeps(options: ClientOptions, simulated?: Runtime, stack?: 
     readFrom,
     checked.waitForRateLimit === true,
   )
-  const requests = new Requests(dispatcher, runtime.clock, timeoutMs, limits)
+  const requests = new Requests(
+    dispatcher,
+    runtime.clock,
+    timeoutMs,
+    limits,
+    checkFailFast(checked.failFast ?? false),
+  )
   const leases = new LeaseHolder(cluster, requests, dispatcher, runtime.clock, runtime.renewal)
-  const watches = new OpenWatches(updater, runtime, requests)
+  const watches = new OpenWatches(updater, runtime, requests.withoutFailFast())
   const namespace = new Namespace(limits)
   return {
     topology,

@@ -1,7 +1,7 @@
 // Tells the holders of a lock from its waiters, for the command line and the console. Nodes list only queues.
 import { InvalidArgumentError } from '../common/errors.ts'
 import { STARTED_LOCK_VALUE } from './job-transactions.ts'
-import { permitsIn } from './lock-queue.ts'
+import { isSharedValue, type LockMode, permitsIn } from './lock-queue.ts'
 import {
   type Contender,
   type LocksRequest,
@@ -13,6 +13,8 @@ import {
 /** A lock, semaphore or election. */
 export interface HeldLock {
   readonly name: Uint8Array
+  /** That of the holders. */
+  readonly mode: LockMode
   readonly permits: number
   /** All holders, in order. Never empty. */
   readonly holders: readonly Contender[]
@@ -28,8 +30,8 @@ export interface HeldLocks {
 }
 
 /**
- * Reads a page of locks, each with all its holders and up to `request.waiters` waiters. If a semaphore's holders have
- * used up that number, it reads the page again with longer queues.
+ * Reads a page of locks, each with all its holders and up to `request.waiters` waiters. If the holders of a semaphore or a
+ * shared lock have used up that number, it reads the page again with longer queues.
  */
 export async function readHeldLocks(
   list: (request: LocksRequest) => Promise<LocksResponse>,
@@ -39,7 +41,7 @@ export async function readHeldLocks(
   let page = await list(request)
   for (;;) {
     const truncated = page.locks.filter(({ waiters }) => waiters > depth)
-    const needed = Math.max(...truncated.map(({ queue }) => permitsOf(queue[0]!) - 1 + request.waiters))
+    const needed = Math.max(...truncated.map(({ queue }) => maxHoldersOf(queue) - 1 + request.waiters))
     if (needed <= depth) break
     depth = needed
     page = await list({ ...request, waiters: needed }).catch((error: unknown) => {
@@ -51,13 +53,21 @@ export async function readHeldLocks(
   return { locks: page.locks.map((lock) => splitQueue(lock, request.waiters)), more: page.more }
 }
 
+/** Readers beyond `MAX_LISTED` count as waiters. */
+function maxHoldersOf(queue: readonly Contender[]): number {
+  if (modeOf(queue[0]!) === 'exclusive') return permitsOf(queue[0]!)
+  const firstWriter = queue.findIndex((contender) => modeOf(contender) === 'exclusive')
+  return firstWriter < 0 ? MAX_LISTED : Math.min(firstWriter, MAX_LISTED)
+}
+
 /** Nobody passes a waiter that states another number of permits, even if some are free. */
 function splitQueue({ name, queue, waiters }: LockStatus, maxWaiters: number): HeldLock {
-  const permits = permitsOf(queue[0]!)
-  const firstWaiter = queue.findIndex((contender, i) => i >= permits || permitsOf(contender) !== permits)
+  const [permits, maxHolders] = [permitsOf(queue[0]!), maxHoldersOf(queue)]
+  const firstWaiter = queue.findIndex((contender, i) => i >= maxHolders || permitsOf(contender) !== permits)
   const count = firstWaiter < 0 ? queue.length : firstWaiter
   return {
     name,
+    mode: modeOf(queue[0]!),
     permits,
     holders: queue.slice(0, count),
     waiters: queue.slice(count, count + maxWaiters),
@@ -71,7 +81,11 @@ function permitsOf({ owner, value }: Contender): number {
   return owner?.isElection === true || stated > MAX_LISTED ? 1 : stated
 }
 
-/** For display: drops a value that only repeats the lock's permits, and the padding of a job's value. */
+export function modeOf({ owner, value }: Contender): LockMode {
+  return owner?.isElection !== true && isSharedValue(value) ? 'shared' : 'exclusive'
+}
+
+/** For display: drops a value that only repeats the lock's permits or the mode, and the padding of a job's value. */
 export function withTidyValue(contender: Contender, permits: number): Contender {
   const { owner, value } = contender
   const keep = (bytes: number): Contender => ({
@@ -79,7 +93,7 @@ export function withTidyValue(contender: Contender, permits: number): Contender 
     value: value.subarray(0, bytes),
     valueBytes: bytes,
   })
-  if (permits > 1 && permitsOf(contender) === permits) return keep(0)
+  if (modeOf(contender) === 'shared' || (permits > 1 && permitsOf(contender) === permits)) return keep(0)
   const text = Buffer.from(value).toString()
   const isJob = owner?.isElection !== true && (text.trimEnd() === 'job' || text === STARTED_LOCK_VALUE)
   return isJob ? keep('job'.length) : contender

@@ -7,6 +7,20 @@ export const MAX_PERMITS = 1000
 /** The number of permits depends only on this many bytes of a value. */
 export const MAX_PERMITS_BYTES = 32
 
+/** The value of a reader's key. Clients that do not know it see a plain lock, and wait for it as for any holder. */
+export const SHARED_VALUE = 'balsa:shared'
+
+/** A reader's first read covers this many keys, because it has to see all that are ahead of it. */
+const FIRST_SHARED_SPAN = 1000
+
+export type LockMode = 'exclusive' | 'shared'
+
+/** What a waiter asks for. */
+export interface Claim {
+  readonly permits: number
+  readonly mode?: LockMode | undefined
+}
+
 /** The keys of a queue that were created in a span of revisions. */
 export interface QueueQuery {
   /** 0: no lower bound. */
@@ -29,21 +43,24 @@ export interface QueuePage<Entry> {
  *
  * @param token the revision that created the waiter's entry
  * @param isWaiter false for other keys under the same prefix
- * @param count how many of the entries ahead to find
- * @returns as of `revision`: the entries that `token` created, and up to `count` older ones, nearest first
+ * @returns as of `revision`: the entries that `token` created, and up to `permits` older ones that are in its way, nearest first
  */
-export async function findNeighbors<Entry extends { readonly createRevision: number }>(
+export async function findNeighbors<
+  Entry extends { readonly createRevision: number; readonly value: Uint8Array },
+>(
   token: number,
   read: (query: QueueQuery) => Promise<QueuePage<Entry>>,
   isWaiter: (entry: Entry) => boolean,
-  count = 1,
+  claim: Claim = { permits: 1 },
 ): Promise<{ own: Entry[]; ahead: Entry[]; revision: number }> {
-  let query: QueueQuery = { minCreateRevision: 0, maxCreateRevision: token, limit: FIRST_SPAN + count - 1 }
+  const count = claim.permits
+  const limit = claim.mode === 'shared' ? FIRST_SHARED_SPAN : FIRST_SPAN + count - 1
+  let query: QueueQuery = { minCreateRevision: 0, maxCreateRevision: token, limit }
   for (let span = FIRST_SPAN; ; span *= 8) {
     const { entries, revision } = await read(query)
     const waiters = entries.filter(isWaiter).sort((a, b) => a.createRevision - b.createRevision)
     const ahead = waiters
-      .filter(({ createRevision }) => createRevision < token)
+      .filter((entry) => entry.createRevision < token && isInTheWay(entry, claim))
       .slice(-count)
       .reverse()
     const isTruncated = query.limit > 0 && entries.length >= query.limit
@@ -53,22 +70,35 @@ export async function findNeighbors<Entry extends { readonly createRevision: num
   }
 }
 
-/** The value of a waiter's key, which states how many may hold the lock. A plain lock's is empty, as in etcd. */
-export function permitsValue(permits: number): string {
+/** The value of a waiter's key, which states its claim. A plain lock's is empty, as in etcd. */
+export function claimValue({ mode, permits }: Claim): string {
+  if (mode === 'shared') return SHARED_VALUE
   return permits === 1 ? '' : `permits=${permits}`
 }
 
-/** The inverse of `permitsValue`. Any other value belongs to a plain lock or an election. */
+/** The permits in a `claimValue`. Any other value belongs to a plain lock or an election. */
 export function permitsIn(value: Uint8Array): number {
   return Number(
     /^permits=([1-9]\d*)$/.exec(String.fromCharCode(...value.subarray(0, MAX_PERMITS_BYTES)))?.[1] ?? 1,
   )
 }
 
-/** A waiter never passes one that states another number of permits, which may expect to be alone. */
-export function isTurn(ahead: readonly { readonly value: Uint8Array }[], permits: number): boolean {
-  return ahead.length < permits && ahead.every(({ value }) => permitsIn(value) === permits)
+export function isSharedValue(value: Uint8Array): boolean {
+  return value.length === SHARED_VALUE.length && String.fromCharCode(...value) === SHARED_VALUE
 }
+
+/** Readers ignore each other. */
+function isInTheWay({ value }: { readonly value: Uint8Array }, { mode }: Claim): boolean {
+  return mode !== 'shared' || !isSharedValue(value)
+}
+
+/** A waiter never passes one that states another number of permits, which may expect to be alone. */
+export function isTurn(ahead: readonly { readonly value: Uint8Array }[], claim: Claim): boolean {
+  const others = ahead.filter((entry) => isInTheWay(entry, claim))
+  return others.length < claim.permits && others.every(({ value }) => permitsIn(value) === claim.permits)
+}
+
+export const SHARED_WITH_PERMITS = 'a shared lock has any number of holders: omit the mode or the permits'
 
 /** The error message for a caller whose number of permits differs from the holders'. */
 export function permitsMismatch(name: string, held: number, wanted: number): string {

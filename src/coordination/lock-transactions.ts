@@ -1,5 +1,5 @@
 // The transactions that join and leave the queue of a lock or election. Keys are the store's, with any namespace.
-import { isTurn } from './lock-queue.ts'
+import { type Claim, isTurn } from './lock-queue.ts'
 import { keyAfter, type KeyRange, prefixEnd, WHOLE_RANGE } from '../wire/keys/range.ts'
 import { keyString, type StepResponse } from '../wire/keys/transaction.ts'
 import type { Condition, KeyEntry, Step, Transaction } from '../wire/types.ts'
@@ -19,9 +19,8 @@ export interface WaiterKey {
   readonly lease: bigint
 }
 
-export interface NewWaiter extends WaiterKey {
+export interface NewWaiter extends WaiterKey, Claim {
   readonly value: Uint8Array
-  readonly permits: number
 }
 
 export interface Holder extends WaiterKey {
@@ -52,7 +51,8 @@ export function queueOf({ key, lease }: WaiterKey): KeyRange {
  * @param hasPreview also reads the queue, for `isAdmitted`
  */
 export function joinTransaction(waiter: NewWaiter, hasPreview: boolean): Transaction {
-  const query = { ...WHOLE_RANGE, ...queueOf(waiter), limit: PREVIEW_KEYS, keysOnly: waiter.permits === 1 }
+  const keysOnly = waiter.permits === 1 && waiter.mode !== 'shared'
+  const query = { ...WHOLE_RANGE, ...queueOf(waiter), limit: PREVIEW_KEYS, keysOnly }
   const preview: Step[] = hasPreview ? [{ type: 'range', ...query }] : []
   return { conditions: [isEmpty(only(waiter.key))], then: [...preview, putStep(waiter)], otherwise: [] }
 }
@@ -64,7 +64,7 @@ export function isAdmitted(waiter: NewWaiter, { results: [preview] }: Branch): b
   const ahead = Array.from(preview.entries, (entry) => entry!).filter((entry) =>
     isWaiterEntry(entry, prefixLength),
   )
-  return isTurn(ahead, waiter.permits)
+  return isTurn(ahead, waiter)
 }
 
 /** False for other data under a queue's prefix, and for the waiters of nested queues. */

@@ -112,6 +112,16 @@ describe("the console's pages for operators", needs(BROWSER), () => {
     await Promise.all(held.map((lock) => lock.release()))
   })
 
+  it("counts a shared lock's readers", async () => {
+    const held = await Promise.all([1, 2].map(() => cluster.client.lock('book', { mode: 'shared' })))
+    await using tab = await openConsole(browser, cluster.addresses[0]!, 'locks')
+    const locks = tab.page.getByRole('table', { name: 'Locks and elections' })
+    await locks.getByText('2 readers').click()
+    assert.match(await locks.innerText(), /book shared/)
+    assert.doesNotMatch(await locks.innerText(), /balsa:shared|waiting/)
+    await Promise.all(held.map((lock) => lock.release()))
+  })
+
   it('lists the latest jobs under a prefix', async () => {
     const { client } = cluster
     await client.putMany(Array.from({ length: 600 }, (_, i) => [`nightly/${i}/done`, '1'] as const))

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { after, before, describe, it } from 'node:test'
-import { BalsaClient } from '../../src/index.ts'
+import { BalsaClient, type Lock } from '../../src/index.ts'
 import { startLiveNode, type LiveNode } from '../support/live-cluster.ts'
 import { depsOf } from '../../src/client/client.ts'
 
@@ -31,6 +31,42 @@ describe('a lock', () => {
     const left: string[] = []
     for await (const entry of client.scan({ prefix: 'report/' })) left.push(entry.text())
     assert.deepEqual(left.sort(), [...data.map(([, value]) => value), 'figures'].sort())
+  })
+
+  it('is shared by any number of readers, which neither starve a writer nor are starved', async () => {
+    const read = (options = {}) => client.lock('book', { mode: 'shared', ...options })
+    const readers = await Promise.all(Array.from({ length: 40 }, () => read({ waitMs: 0 })))
+    await assert.rejects(client.lock('book', { waitMs: 0 }), { code: 'LOCKED' })
+    const order: string[] = []
+    // A client's writes are applied in order, and so are its requests for a lock.
+    const queue = (name: string, waiting: Promise<Lock>) => waiting.finally(() => order.push(name))
+    const writer = queue('writer', client.lock('book'))
+    await assert.rejects(read({ waitMs: 50 }), { code: 'LOCKED' })
+    const late = [queue('reader', read()), queue('reader', read())]
+    const last = queue('last writer', client.lock('book'))
+    for (const reader of readers) {
+      assert.deepEqual(order, [])
+      await reader.release()
+    }
+    const written = await writer
+    assert.deepEqual(order, ['writer'])
+    await written.release()
+    const together = await Promise.all(late)
+    assert.deepEqual(order, ['writer', 'reader', 'reader'])
+    await Promise.all(together.map((lock) => lock.release()))
+    await (await last).release()
+  })
+
+  it('has no mode together with permits, in an election or in a job', async () => {
+    const calls = [
+      client.lock('book', { mode: 'shared', permits: 2 }),
+      client.lock('book', { mode: 'read' as never }),
+      client.elect('book', { mode: 'shared' } as never),
+      client.runOnce('book', () => {}, { mode: 'shared' } as never),
+    ]
+    await Promise.all(calls.map((call) => assert.rejects(call, { code: 'INVALID_ARGUMENT' })))
+    await using _ = await client.elect('vote', { value: 'balsa:shared' })
+    await assert.rejects(client.elect('vote', { value: 'balsa:shared', waitMs: 0 }), { code: 'LOCKED' })
   })
 
   it("is lost with its key's lease, and passes to the next waiter", async () => {

@@ -2,11 +2,11 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { InvalidArgumentError } from '../../src/common/errors.ts'
 import { readHeldLocks } from '../../src/coordination/lock-holders.ts'
-import { permitsValue } from '../../src/coordination/lock-queue.ts'
+import { claimValue } from '../../src/coordination/lock-queue.ts'
 import { type Contender, MAX_LISTED, MAX_QUEUE_DEPTH } from '../../src/wire/admin/locks.ts'
 
 function contender(permits: number, isElection = false): Contender {
-  const value = Buffer.from(permitsValue(permits))
+  const value = Buffer.from(claimValue({ permits }))
   const owner = { host: 'web-1', pid: 1, sinceMs: 0, isElection }
   return { lease: 1n, ttlMs: 1, leftMs: 1, token: 1, value, valueBytes: value.length, owner }
 }
@@ -29,6 +29,16 @@ async function counts(
 }
 
 describe('the holders of a lock', () => {
+  it('are the readers ahead of the first writer', async () => {
+    const reader = { ...contender(1), value: Buffer.from(claimValue({ permits: 1, mode: 'shared' })) }
+    for (const readers of [1, 11, 12, 500]) {
+      const queue = Array<Contender>(readers).fill(reader)
+      assert.deepEqual(await counts(queue), [1, readers, 0, 0])
+      assert.deepEqual(await counts([...queue, contender(1), ...queue], 1), [1, readers, 1, readers + 1])
+    }
+    assert.deepEqual(await counts([contender(1), reader, reader]), [1, 1, 2, 2])
+  })
+
   it('are all listed, whatever the limit for waiters and the release of the node', async () => {
     for (const permits of [1, 2, 11, 12, 21, 22, 999, 1000]) {
       for (const length of [1, permits, permits + 1, permits + 1001]) {

@@ -3,6 +3,30 @@ import { type Mutant, swarm, tests } from '../mutant.ts'
 /** Bugs in the library's jobs, locks and mirrors, and in the Locks service. */
 export const JOBS: readonly Mutant[] = [
   {
+    name: 'writer-passes-readers',
+    mistake: 'A writer ignores the readers ahead of it',
+    edits: [
+      {
+        file: 'src/coordination/lock-queue.ts',
+        find: `return mode !== 'shared' || !isSharedValue(value)`,
+        replace: `return mode === undefined || !isSharedValue(value)`,
+      },
+    ],
+    caughtBy: swarm('semaphores'),
+  },
+  {
+    name: 'reader-passes-writer',
+    mistake: 'A reader ignores the writers ahead of it',
+    edits: [
+      {
+        file: 'src/coordination/lock-queue.ts',
+        find: `return mode !== 'shared' || !isSharedValue(value)`,
+        replace: `return mode !== 'shared' || isSharedValue(value)`,
+      },
+    ],
+    caughtBy: swarm('semaphores'),
+  },
+  {
     name: 'jobs-stopped-task-recorded',
     mistake: 'A task that obeys its signal and returns early is recorded as done',
     edits: [{ file: 'src/client/jobs/once.ts', find: '!lock.hasFinished', replace: 'lock.token < 0' }],
@@ -273,8 +297,8 @@ export const JOBS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/api/queue/key-queue.ts',
-        find: 'isTurn(ahead, permits ?? 1)',
-        replace: 'isTurn(ahead.slice(1), permits ?? 1)',
+        find: 'isTurn(ahead, this.#claim)',
+        replace: 'isTurn(ahead.slice(1), this.#claim)',
       },
     ],
     caughtBy: swarm('jobs'),

@@ -47,7 +47,9 @@ export abstract class Contender {
   }
 
   protected connect(): BalsaClient {
-    return createClient(this.process, this.world, this.world.ids, this.rng)
+    const { ids, plan } = this.world
+    const failFast = plan.swarm !== undefined && Rng.of(plan.seed, `fail fast ${this.name}`).chance(0.3)
+    return createClient(this.process, this.world, ids, this.rng, undefined, { failFast })
   }
 
   /** Pauses the process for a while. On resuming, it does not yet know whether it has lost its locks. */

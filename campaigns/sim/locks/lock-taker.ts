@@ -1,5 +1,6 @@
 import type { Lock } from '../../../src/client/locks/locks.ts'
 import { BalsaError, type ErrorCode } from '../../../src/common/errors.ts'
+import type { LockMode } from '../../../src/coordination/lock-queue.ts'
 import { MAX_TTL_MS } from '../workload/lease-holder.ts'
 import { Contender } from './contender.ts'
 import type { Grant, WatchedLock } from './watched-lock.ts'
@@ -73,14 +74,16 @@ export class LockTaker extends Contender {
     }
     const timer = this.process.clock.after(this.rng.exponential(WAIT_MS), giveUp)
     const ttlMs = Math.round(this.rng.between(1000, MAX_TTL_MS))
+    const mode = wanted.pickMode(this.rng)
     try {
       const lock = await this.client.lock(wanted.name, {
         ttlMs,
+        mode,
         permits: wanted.permits,
         signal: controller.signal,
       })
       timer.cancel()
-      await this.#workWhileHolding(lock, wanted)
+      await this.#workWhileHolding(lock, wanted, mode)
       await this.#release(lock)
       return true
     } catch (error) {
@@ -90,9 +93,9 @@ export class LockTaker extends Contender {
     }
   }
 
-  async #workWhileHolding({ key, token, signal }: Lock, lock: WatchedLock): Promise<void> {
-    const grant: Grant = { holder: this.name, process: this.process, key, token, signal }
-    this.count('granted')
+  async #workWhileHolding({ key, token, signal }: Lock, lock: WatchedLock, mode: LockMode): Promise<void> {
+    const grant: Grant = { holder: this.name, process: this.process, key, token, signal, mode }
+    this.count(mode === 'shared' ? 'granted to a reader' : 'granted')
     this.world.trace.note(this.name, () => `acquires ${lock.name} with token ${token}`)
     lock.granted(grant)
     const { clock } = this.process

@@ -1,4 +1,6 @@
+import { type LockMode, SHARED_VALUE } from '../../../src/coordination/lock-queue.ts'
 import type { Process } from '../engine/process.ts'
+import type { Rng } from '../engine/rng.ts'
 import type { LedgerChange } from '../ledger-types.ts'
 
 /** A lock as seen by a client that acquired it. */
@@ -9,6 +11,7 @@ export interface Grant {
   readonly key: string
   readonly token: number
   readonly signal: Pick<AbortSignal, 'aborted' | 'reason'>
+  readonly mode?: LockMode | undefined
 }
 
 /**
@@ -20,13 +23,18 @@ export class WatchedLock {
   /** A key that is written only under this lock, conditional on the token. Its value is the token. */
   readonly guarded: string
   readonly permits: number
+  /** True if some of its callers are readers. */
+  hasReaders = false
   readonly #broken: (what: string) => void
   /** The create revision of each key in the queue, in queue order. */
   readonly #queue = new Map<string, number>()
+  /** The keys of the readers in the queue. */
+  readonly #readers = new Set<string>()
   /** All grants that a holder may still rely on. */
   readonly #grants = new Set<Grant>()
-  /** The highest token that an external store has seen. */
+  /** The highest token that an external store has seen, from anyone and from a writer. */
   #highestToken = 0
+  #highestWriterToken = 0
 
   constructor(name: string, broken: (rule: string, what: string) => void, permits = 1) {
     this.name = name
@@ -41,19 +49,27 @@ export class WatchedLock {
     return first && { key: first[0], token: first[1] }
   }
 
+  pickMode(rng: Rng): LockMode {
+    return this.hasReaders && rng.chance(0.6) ? 'shared' : 'exclusive'
+  }
+
   /** A key was changed in the committed log. */
   changed({ key, now }: LedgerChange): void {
     if (key === this.guarded) this.#written(Number(now.value))
     if (!key.startsWith(`${this.name}/`)) return
     if (now.value === undefined) this.#queue.delete(key)
     else this.#queue.set(key, now.createRevision)
+    if (now.value === SHARED_VALUE) this.#readers.add(key)
+    else this.#readers.delete(key)
     for (const grant of this.#grants) this.#checkTurn(grant)
   }
 
   /** A client was notified that it holds the lock. */
   granted(grant: Grant): void {
     for (const other of this.#grants) if (other.signal.aborted) this.#grants.delete(other)
-    const others = [...this.#grants].filter(reliesOnLock)
+    const others = [...this.#grants].filter(
+      (other) => reliesOnLock(other) && !(isReader(other) && isReader(grant)),
+    )
     if (others.length >= this.permits && reliesOnLock(grant))
       this.#broken(
         `${nameOf(grant)} acquired it while ${others.map(nameOf).join(' and ')} still relies on it`,
@@ -72,17 +88,26 @@ export class WatchedLock {
     if (!succeeded && reliesOnLock(grant)) this.#broken(`a write by ${nameOf(grant)} was refused`)
   }
 
-  /** Writes to an external store, which rejects any token lower than the highest it has seen. */
+  /** Accesses an external store, which checks the token as the manual describes. */
   writeExternal(grant: Grant): void {
-    if (grant.token >= this.#highestToken) this.#highestToken = grant.token
-    else if (reliesOnLock(grant) && this.permits === 1)
+    if (grant.token >= (isReader(grant) ? this.#highestWriterToken : this.#highestToken)) {
+      this.#highestToken = Math.max(this.#highestToken, grant.token)
+      if (!isReader(grant)) this.#highestWriterToken = grant.token
+    } else if (reliesOnLock(grant) && this.permits === 1)
       this.#broken(
         `${nameOf(grant)} was rejected by the external store, which has seen token ${this.#highestToken}`,
       )
   }
 
+  /** The keys whose turn it is: the first, with the readers or holders of permits that follow it. */
+  get #holders(): string[] {
+    const keys = [...this.#queue.keys()]
+    const firstWriter = keys.findIndex((key) => !this.#readers.has(key))
+    return firstWriter < 0 ? keys : keys.slice(0, firstWriter || this.permits)
+  }
+
   #checkTurn(grant: Grant): void {
-    const holders = [...this.#queue.keys()].slice(0, this.permits)
+    const holders = this.#holders
     const [first] = holders
     // A delayed call of the Locks service may create the same key again.
     const isQueued = (this.#queue.get(grant.key) ?? Infinity) <= grant.token
@@ -93,11 +118,15 @@ export class WatchedLock {
   }
 
   #written(token: number): void {
-    const tokens = [...this.#queue.values()].slice(0, this.permits)
+    const tokens = this.#holders.map((key) => this.#queue.get(key))
     const [first] = tokens
     if (!tokens.includes(token))
       this.#broken(`a write with token ${token} succeeded while token ${first} held the lock`)
   }
+}
+
+function isReader({ mode }: Grant): boolean {
+  return mode === 'shared'
 }
 
 function reliesOnLock({ process, signal }: Grant): boolean {

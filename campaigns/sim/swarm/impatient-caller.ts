@@ -89,7 +89,14 @@ export class ImpatientCaller extends Contender {
   }
 
   #call(name: string, node: SimulatedNode, ended: (code: number) => void): ReturnType<typeof callOver> {
-    const request = { name, lease: this.#lease, permits: 1, value: NO_BYTES, noWait: false }
+    const request = {
+      name,
+      lease: this.#lease,
+      permits: 1,
+      value: NO_BYTES,
+      noWait: false,
+      mode: 'exclusive',
+    } as const
     const dial = this.world.network.dialer(this.process, CLIENT_STALL_TIMEOUT_MS)
     return callOver(dial, clientAddress(node.id), lockMethod.path, lockMethod.request.encode(request), [], {
       succeeded: () => ended(status.OK),

@@ -1,3 +1,4 @@
+import type { LockMode } from '../../../src/coordination/lock-queue.ts'
 import type { Lease } from '../../../src/client/leases/leases.ts'
 import { BalsaError } from '../../../src/common/errors.ts'
 import { type ErrorDetail, errorIn, toError } from '../../../src/wire/errors/error-detail.ts'
@@ -99,11 +100,12 @@ export class ServiceCaller extends Contender {
       name: lock.name,
       lease: BigInt(lease.id),
       permits: lock.permits,
+      mode: lock.pickMode(this.rng),
       value: NO_BYTES,
       noWait,
     }
     const { token } = await this.#call(lockMethod, request, lease)
-    await this.#hold(lease, new Map([[lock, token]]))
+    await this.#hold(lease, new Map([[lock, token]]), request.mode)
     await this.#call(unlockMethod, { ...request, token }, lease)
     this.count('service locks')
   }
@@ -139,7 +141,7 @@ export class ServiceCaller extends Contender {
     if (succeeded) job.settled(since)
   }
 
-  async #hold(lease: Lease, tokens: ReadonlyMap<WatchedLock, number>): Promise<void> {
+  async #hold(lease: Lease, tokens: ReadonlyMap<WatchedLock, number>, mode?: LockMode): Promise<void> {
     const { name, process, rng, world } = this
     let isOver = false
     const signal = {
@@ -150,7 +152,14 @@ export class ServiceCaller extends Contender {
     }
     for (const [lock, token] of tokens) {
       world.trace.note(name, () => `acquires ${lock.name} with token ${token}`)
-      lock.granted({ holder: name, process, key: waiterKey(lock.name, BigInt(lease.id)), token, signal })
+      lock.granted({
+        holder: name,
+        process,
+        key: waiterKey(lock.name, BigInt(lease.id)),
+        token,
+        signal,
+        mode,
+      })
     }
     if (world.isInjectingFaults && rng.chance(0.1)) {
       if (rng.chance(0.5)) this.die()

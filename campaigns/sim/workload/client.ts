@@ -45,7 +45,8 @@ export class SimulatedClient {
     const known = rng.chance(0.7)
       ? world.ids
       : rng.shuffled(world.ids).slice(0, 1 + rng.below(world.ids.length))
-    this.#client = createClient(this.process, world, known, rng)
+    const failFast = plan.swarm !== undefined && Rng.of(plan.seed, `fail fast ${name}`).chance(0.3)
+    this.#client = createClient(this.process, world, known, rng, undefined, { failFast })
     if (plan.arrivals !== undefined) {
       const gaps = Rng.of(plan.seed, `arrivals ${name}`)
       this.#arrivals = new Arrivals(this.process.clock, plan.arrivals, gaps)

@@ -24,7 +24,7 @@ export function createClient(
   known: readonly NodeId[],
   rng: Rng,
   onWatchProgress?: () => void,
-  options?: Pick<ClientOptions, 'login' | 'readFrom'>,
+  options?: Pick<ClientOptions, 'failFast' | 'login' | 'readFrom'>,
 ): BalsaClient {
   let headers: Readonly<Record<string, string>> = {}
   const dial: Dial = (...args) =>

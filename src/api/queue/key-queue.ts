@@ -2,7 +2,9 @@ import { type CallGuard, CANCELED } from '../../requests/call-guard.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import {
   findNeighbors,
+  type Claim,
   isTurn,
+  type LockMode,
   MAX_PERMITS_BYTES,
   permitsIn,
   type QueuePage,
@@ -45,6 +47,8 @@ export interface QueueRules {
   readonly isWaiter: (entry: KeyEntry, prefixLength: number) => boolean
   /** Default: a caller waits until it is alone, whatever the others state. */
   readonly permits?: number
+  /** Requires `permits`. */
+  readonly mode?: LockMode | undefined
   /** By default, a caller notices that its key is gone only when its turn would have come, as in etcd. */
   readonly watchesOwnKey?: boolean
   /** A caller can join only while these hold. */
@@ -74,12 +78,14 @@ export class KeyQueue {
   readonly range: KeyRange
   readonly #host: QueueHost
   readonly #rules: QueueRules
+  readonly #claim: Claim
 
   constructor(host: QueueHost, name: Uint8Array, rules: QueueRules) {
     const from = Buffer.concat([name, Buffer.from('/')])
     this.range = { from, to: prefixEnd(from) }
     this.#host = host
     this.#rules = rules
+    this.#claim = { permits: rules.permits ?? 1, mode: rules.mode }
   }
 
   /**
@@ -123,7 +129,7 @@ export class KeyQueue {
 
   /** Waits for the caller's turn. Rejects if it cancels or loses access, or the node stops. The key then remains. */
   async wait(waiter: Waiter, caller: BlockingCaller, noWait = false): Promise<WaitResult> {
-    const { permits, watchesOwnKey } = this.#rules
+    const { watchesOwnKey } = this.#rules
     using guard = caller.guard({ read: [this.range], write: [only(waiter.key)] })
     // The key was just confirmed, so this node has it and all earlier ones, unless the leader runs an older release.
     let found = await this.#neighbors(waiter, caller, true)
@@ -132,7 +138,7 @@ export class KeyQueue {
       const { ahead, revision } = found
       if (guard.refusal !== undefined) throw this.#host.errorOf(guard.refusal, caller)
       if (!found.own.some(({ key }) => Buffer.compare(key, waiter.key) === 0)) return { type: 'lost' }
-      if (isTurn(ahead, permits ?? 1)) return { type: 'turn', revision }
+      if (isTurn(ahead, this.#claim)) return { type: 'turn', revision }
       const refusal = (await this.#mismatch(ahead, caller)) ?? (noWait ? { type: 'busy' } : undefined)
       if (refusal === undefined) {
         const keys = [...ahead, ...(watchesOwnKey ? [waiter] : [])].map(({ key }) => key)
@@ -223,7 +229,7 @@ export class KeyQueue {
 
   #neighbors({ token }: Waiter, caller: Caller, isLocal = false): ReturnType<typeof findNeighbors<KeyEntry>> {
     const read = (query: QueueQuery): Promise<QueuePage<KeyEntry>> => this.#read(query, caller, isLocal)
-    return findNeighbors(token, read, this.#isWaiter, this.#rules.permits)
+    return findNeighbors(token, read, this.#isWaiter, this.#claim)
   }
 
   async #read(query: QueueQuery, caller: Caller, isLocal: boolean): Promise<QueuePage<KeyEntry>> {

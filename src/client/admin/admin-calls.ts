@@ -1,5 +1,5 @@
 import { type BalsaError, PermissionDeniedError, UnauthenticatedError } from '../../common/errors.ts'
-import { type CallOptions, checkOptions, checkTimeout, signalOf } from '../calls/arguments.ts'
+import { CALL_OPTIONS, type CallOptions, checkOptions, checkTimeout, signalOf } from '../calls/arguments.ts'
 import { callCluster, callRuntime, isNodeUnavailable } from '../network/cluster-call.ts'
 import { MAX_BALANCED_ATTEMPTS } from '../search/search.ts'
 import { promiseOf } from '../calls/promise.ts'
@@ -14,7 +14,7 @@ import type { IssuerChange } from '../access/issuers.ts'
 import type { ClientDeps } from '../deps.ts'
 import { type TokenChange, toTokenStatus } from '../access/tokens.ts'
 
-const ACCESS_CONTROL_OPTIONS = new Set(['own', 'tokens', 'timeoutMs', 'signal'])
+const ACCESS_CONTROL_OPTIONS = new Set(['own', 'tokens', ...CALL_OPTIONS])
 
 /** A dummy key for reads whose only purpose is to find the leader. */
 const PROBE_KEY = Buffer.from('\0')
@@ -53,7 +53,7 @@ export function readAccessControl(
           ...(tokens && !own && { tokens: toTokenStatus(table.tokens) }),
         }),
       reject,
-      signalOf(options),
+      options,
     )
   })
 }
@@ -112,7 +112,7 @@ export function callLeader<Result>(
   send: (leader: string, remainingMs: number, refusal: BalsaError | undefined) => Promise<Result>,
 ): Promise<Result> {
   const { clock } = deps.runtime
-  const { timeoutMs = deps.timeoutMs } = options ?? {}
+  const { failFast, timeoutMs = deps.timeoutMs } = options ?? {}
   const signal = signalOf(options)
   const deadline = clock.now() + checkTimeout(timeoutMs)
   const observation = deps.dispatcher.observe(name)
@@ -127,7 +127,14 @@ export function callLeader<Result>(
       if (error instanceof UnauthenticatedError || error instanceof PermissionDeniedError) found(error)
       else reject(error)
     }
-    deps.requests.read(undefined, [PROBE_KEY], undefined, { timeoutMs, signal }, () => found(), onReadError)
+    deps.requests.read(
+      undefined,
+      [PROBE_KEY],
+      undefined,
+      { timeoutMs, signal, failFast },
+      () => found(),
+      onReadError,
+    )
   })
   observation?.endWith(response)
   return response

@@ -13,7 +13,7 @@ import {
 import type { UsageReport, UsageRequest } from '../../wire/admin/usage.ts'
 import { callEndpoints, type OperatorOptions } from './operator-call.ts'
 
-export { type HeldLock, withTidyValue } from '../../coordination/lock-holders.ts'
+export { type HeldLock, modeOf, withTidyValue } from '../../coordination/lock-holders.ts'
 export { type QuotaUsage, usageRatio } from '../../wire/access/limits.ts'
 export { type Contender, MAX_LISTED } from '../../wire/admin/locks.ts'
 export { MAX_USAGE_ROWS, type Usage, type UsageReport } from '../../wire/admin/usage.ts'

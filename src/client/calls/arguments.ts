@@ -28,7 +28,16 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined
   /** Aborts the call. */
   readonly signal?: AbortSignal | undefined
+  /** Overrides the client's `failFast`. */
+  readonly failFast?: boolean | undefined
 }
+
+/** @internal The names of `CallOptions`. */
+export const CALL_OPTIONS: ReadonlySet<string> = new Set([
+  'timeoutMs',
+  'signal',
+  'failFast',
+] satisfies (keyof CallOptions)[])
 
 export interface WriteOptions extends CallOptions {
   /** Include the entry that was replaced or deleted, if any, in the result as `previous`. */
@@ -143,6 +152,12 @@ export interface ClientOptions {
    * slow down rather than fail. Default: false.
    */
   readonly waitForRateLimit?: boolean | undefined
+  /**
+   * If true, calls fail with UNAVAILABLE during an outage instead of waiting for their timeout, or with OUTCOME_UNKNOWN if
+   * they are writes that were already sent. They still wait out a failover. It does not affect locks, elections, jobs,
+   * watches, mirrors, `connect` or automatic renewals. Default: false.
+   */
+  readonly failFast?: boolean | undefined
   /** TLS certificates. Setting this, or using any `https://` endpoint, turns on TLS for all connections. */
   readonly tls?: TlsOptions | undefined
   /** Credentials for a cluster with access control, unless a client certificate identifies the user. Use with TLS. */
@@ -387,6 +402,12 @@ export function checkSignal(signal: AbortSignal): AbortSignal {
     throw new InvalidArgumentError('signal must be an AbortSignal, such as controller.signal')
   }
   return signal
+}
+
+/** Validates the `failFast` option. Throws InvalidArgumentError. */
+export function checkFailFast(failFast: unknown): boolean {
+  if (typeof failFast === 'boolean') return failFast
+  throw new InvalidArgumentError(`failFast must be true or false, not ${inspect(failFast)}`)
 }
 
 /** Returns the call's validated signal, if any. */

@@ -13,6 +13,7 @@ import {
   type IncrementOptions,
   checkConsistency,
   checkCount,
+  checkFailFast,
   checkOptions,
   checkRequestSize,
   checkRevision,
@@ -46,7 +47,7 @@ function namesOf<Options>(names: Readonly<Record<keyof Options, true>>): Readonl
 
 /** Writes are always linearizable. They accept `consistency` so that reads and writes can share their options. */
 type SharedOptions = Omit<ReadOptions, 'revision' | 'at' | 'times'>
-const SHARED = { timeoutMs: true, signal: true, consistency: true } as const
+const SHARED = { timeoutMs: true, signal: true, failFast: true, consistency: true } as const
 const WRITE_OPTIONS = namesOf<SharedOptions>(SHARED)
 const PUT_MANY_OPTIONS = namesOf<SharedOptions & LeaseOptions & FastOptions>({
   ...SHARED,
@@ -69,6 +70,7 @@ const ONE_KEY_OPTIONS = {
 const READ = { ...SHARED, revision: true, at: true, times: true } as const
 const READ_OPTIONS = namesOf<ReadOptions>(READ)
 const SCAN_OPTIONS = namesOf<Omit<ScanOptions, typeof PAGE_SIZER>>({
+  after: true,
   limit: true,
   reverse: true,
   keysOnly: true,
@@ -90,6 +92,8 @@ function isFast(options: Partial<FastOptions & LeaseOptions> | undefined, operat
 export class Requests {
   readonly clock: Clock
   readonly timeoutMs: number
+  /** The default of the option. */
+  readonly failFast: boolean
   readonly #dispatcher: Dispatcher
   readonly #limits: SizeLimits
   readonly #outlivesClose: boolean
@@ -99,8 +103,10 @@ export class Requests {
     clock: Clock,
     timeoutMs: number,
     limits: SizeLimits,
+    failFast: boolean,
     outlivesClose = false,
   ) {
+    this.failFast = failFast
     this.#dispatcher = dispatcher
     this.clock = clock
     this.timeoutMs = timeoutMs
@@ -114,7 +120,19 @@ export class Requests {
 
   /** For the library's own calls on behalf of tasks. They keep working after `close`, until the last task has ended. */
   outlivingClose(): Requests {
-    return new Requests(this.#dispatcher, this.clock, this.timeoutMs, this.#limits, true)
+    return new Requests(this.#dispatcher, this.clock, this.timeoutMs, this.#limits, false, true)
+  }
+
+  /** For the library's own calls on behalf of locks and watches, which wait out an outage. */
+  withoutFailFast(): Requests {
+    return new Requests(
+      this.#dispatcher,
+      this.clock,
+      this.timeoutMs,
+      this.#limits,
+      false,
+      this.#outlivesClose,
+    )
   }
 
   /** Starts a write. Throws InvalidArgumentError. */
@@ -160,17 +178,22 @@ export class Requests {
     timeoutMs: number,
     complete: (statuses: readonly LeaseStatus[], more: boolean) => void,
     reject: (error: BalsaError) => void,
-    signal?: AbortSignal,
+    options?: Omit<CallOptions, 'timeoutMs'>,
   ): void {
     const completed = ({ rest }: ReadResult): void => complete(rest?.leases ?? [], rest?.more === true)
     const request = { keys: [], leases, consistency: 'linearizable', revision: 0 } as const
-    const body: CallBody = { type: 'read', ...request, complete: completed }
+    const body: CallBody = {
+      type: 'read',
+      ...request,
+      failFast: this.#failsFast(options),
+      complete: completed,
+    }
     this.#dispatcher.submit(
       leases.renew ? 'renewLeases' : 'leases',
       body,
       requestBytes(body),
       timeoutMs,
-      signal,
+      signalOf(options),
       reject,
       this.#outlivesClose,
     )
@@ -182,12 +205,17 @@ export class Requests {
     timeoutMs: number,
     complete: (rights: AccessTable) => void,
     reject: (error: BalsaError) => void,
-    signal?: AbortSignal,
+    options?: Omit<CallOptions, 'timeoutMs'>,
   ): void {
     const completed = ({ rest }: ReadResult): void => complete(rest?.rights ?? accessTable.missing())
     const request = { keys: [], rights: true, own, consistency: 'linearizable', revision: 0 } as const
-    const body: CallBody = { type: 'read', ...request, complete: completed }
-    this.#dispatcher.submit('rights', body, requestBytes(body), timeoutMs, signal, reject)
+    const body: CallBody = {
+      type: 'read',
+      ...request,
+      failFast: this.#failsFast(options),
+      complete: completed,
+    }
+    this.#dispatcher.submit('rights', body, requestBytes(body), timeoutMs, signalOf(options), reject)
   }
 
   /** Queries the table of times. Throws InvalidArgumentError. */
@@ -247,7 +275,7 @@ export class Requests {
   }
 
   /**
-   * Reads a range page by page.
+   * Reads a range page by page. The caller has applied the option `after` to it.
    *
    * @param method the client method's name, for errors
    * @param overrides query fields that the method itself sets
@@ -261,6 +289,7 @@ export class Requests {
     convert: (entry: KeyEntry) => Item,
   ): PagedScan<Item> {
     const {
+      after: _after,
       limit,
       reverse = false,
       keysOnly = false,
@@ -305,13 +334,18 @@ export class Requests {
     )
   }
 
+  #failsFast(options: CallOptions | undefined): boolean {
+    return checkFailFast(options?.failFast ?? this.failFast)
+  }
+
   #submit(
     name: string | undefined,
     original: CallBody,
     options: LeaseOptions | undefined,
     reject: (error: BalsaError) => void,
   ): void {
-    const request = isPaced(options) ? { ...original, waitsForRateLimit: true } : original
+    let request = isPaced(options) ? { ...original, waitsForRateLimit: true } : original
+    if (this.#failsFast(options)) request = { ...request, failFast: true }
     const body = withTtl(request, options?.ttlMs, this.#limits, reject)
     const timeoutMs = options?.timeoutMs === undefined ? this.timeoutMs : checkTimeout(options.timeoutMs)
     const signal = signalOf(options)

@@ -7,16 +7,25 @@ import {
   type JobReader,
   recordKey,
 } from '../../coordination/job-record.ts'
-import { type CallOptions, checkOptions } from '../calls/arguments.ts'
+import { CALL_OPTIONS, type CallOptions, checkCount, checkOptions } from '../calls/arguments.ts'
 import { firstInQueue } from '../locks/queue.ts'
-import { checkJobId, isRecord, type JobClient, readDetails } from './keys.ts'
+import { checkJobId, isDone, isRecord, type JobClient, readDetails } from './keys.ts'
 import { pacedByDefault } from '../calls/pacing.ts'
 
 export type { JobAttempt, JobFailure, JobInfo } from '../../coordination/job-record.ts'
 /** @internal */
 export { JOB_STATES, jobIdOf, latestJobs, ownerOfDetails } from '../../coordination/job-record.ts'
 
-const CALL_OPTIONS = new Set(['timeoutMs', 'signal'])
+export interface JobsOptions extends CallOptions {
+  /** Continue after the job with this id, which ended the previous page. */
+  readonly after?: string | undefined
+  /** Maximum number of jobs. Default: all. */
+  readonly limit?: number | undefined
+  /** Start with the last job. */
+  readonly reverse?: boolean | undefined
+}
+
+const JOBS_OPTIONS = new Set([...CALL_OPTIONS, 'after', 'limit', 'reverse'])
 
 /** The number of keys whose jobs are read concurrently. */
 const BATCH_SIZE = 200
@@ -25,21 +34,32 @@ const BATCH_SIZE = 200
 export async function* listJobs(
   client: JobClient,
   prefix: string,
-  options?: CallOptions,
+  options?: JobsOptions,
 ): AsyncGenerator<JobInfo> {
   if (typeof prefix !== 'string') throw new InvalidArgumentError('the prefix must be a string')
-  const call = checkOptions(options, CALL_OPTIONS)
-  const scan = client.scan({ prefix }, { ...call, keysOnly: true })
+  const { after, limit, reverse, ...call } = checkOptions(options, JOBS_OPTIONS) ?? {}
+  let remaining = limit === undefined ? Infinity : checkCount('limit', limit)
+  const afterKey = after ? await listedKeyOf(client, after, call) : undefined
+  const scan = client.scan({ prefix }, { ...call, after: afterKey, reverse, keysOnly: true })
   const read: JobReader = async (keys) =>
     (await client.read(keys, pacedByDefault({ ...call, revision: scan.revision }))).entries
-  const jobsAt = async (keys: readonly string[]): Promise<JobInfo[]> =>
-    (await Promise.all(keys.map((key) => jobAt(key, prefix, read)))).filter((job) => job !== undefined)
+  async function* jobsAt(keys: readonly string[]): AsyncGenerator<JobInfo> {
+    for (const job of await Promise.all(keys.map((key) => jobAt(key, prefix, read))))
+      if (job !== undefined && job.id !== after && remaining-- > 0) yield job
+  }
   const batch: string[] = []
   for await (const { keyText } of scan) {
     batch.push(keyText)
-    if (batch.length === BATCH_SIZE) yield* await jobsAt(batch.splice(0))
+    if (batch.length === BATCH_SIZE) yield* jobsAt(batch.splice(0))
+    if (remaining <= 0) return
   }
-  yield* await jobsAt(batch)
+  yield* jobsAt(batch)
+}
+
+/** A finished job is listed under its record, and any other under its details. */
+async function listedKeyOf(client: JobClient, id: string, call: CallOptions): Promise<string> {
+  checkJobId(id)
+  return (await isDone(client, id, call)) ? recordKey(id) : detailsKey(id)
 }
 
 /** @internal */

@@ -20,7 +20,7 @@ import type { Place } from '../locks/join.ts'
 import { DEFAULT_REMEMBER_MS } from '../../coordination/job-record.ts'
 import { JOB_LOCK_VALUE } from '../../coordination/job-transactions.ts'
 
-export interface OnceOptions extends Omit<LockOptions, 'permits'> {
+export interface OnceOptions extends Omit<LockOptions, 'permits' | 'mode'> {
   /**
    * The retention of the record that the task has finished, in milliseconds. After that, the next call runs the task
    * again. `Infinity` keeps the record forever. Default: one day.

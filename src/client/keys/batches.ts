@@ -1,6 +1,12 @@
 import { InvalidArgumentError } from '../../common/errors.ts'
 import { keyAfter } from '../../wire/keys/range.ts'
-import { type CallOptions, checkFunction, checkOptions, type SizeLimits } from '../calls/arguments.ts'
+import {
+  CALL_OPTIONS,
+  type CallOptions,
+  checkFunction,
+  checkOptions,
+  type SizeLimits,
+} from '../calls/arguments.ts'
 import type { DeletedRange } from '../calls/results.ts'
 import { keyRange, type Range, type ScanOptions } from './scan.ts'
 import { type Runtime, pause } from '../network/runtime.ts'
@@ -14,7 +20,7 @@ const MAX_REST_MS = 250
 
 const MAX_PAGE_SIZE = 10_000
 
-const BATCH_OPTIONS: ReadonlySet<string> = new Set(['batchSize', 'onProgress', 'signal', 'timeoutMs'])
+const BATCH_OPTIONS: ReadonlySet<string> = new Set(['batchSize', 'onProgress', ...CALL_OPTIONS])
 
 export interface BatchProgress {
   /** The number of keys deleted so far. */

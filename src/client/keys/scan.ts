@@ -15,7 +15,7 @@ export { keyString } from '../../wire/keys/transaction.ts'
 
 /**
  * A single key, all keys with a prefix, or the keys from `from` (inclusive) to `to` (exclusive). Either bound is
- * optional.
+ * optional. Reads and watches also accept a prefix with bounds; deletes do not.
  */
 export type Range =
   | { readonly key: Bytes }
@@ -25,6 +25,8 @@ export type Range =
 export interface ScanOptions extends ReadOptions {
   /** Maximum number of entries. Default: all. */
   readonly limit?: number | undefined
+  /** Continue after this key, which ended the previous page. With `reverse`, that is before it. Empty means none. */
+  readonly after?: Bytes | undefined
   /** Start with the last key. */
   readonly reverse?: boolean | undefined
   /** Leave all values empty. */
@@ -70,12 +72,47 @@ export function keyRange(range: Range, limits: SizeLimits): KeyRange {
   return result
 }
 
-/** In a read, a prefix or bound is an optional filter: without one, the range has all keys. A lone `key` is required. */
-export function rangeToRead(range: Range): Range {
+/**
+ * In a read, a prefix and bounds are optional filters: without any, the range has all keys. A lone `key` is required.
+ * Throws InvalidArgumentError.
+ */
+export function rangeToRead(range: Range, limits: SizeLimits): Range {
   if (typeof range !== 'object' || range === null) return range
   const fields: RangeFields = range
+  const { prefix, ...bounds } = fields
+  if (prefix !== undefined && (bounds.from ?? bounds.to) !== undefined)
+    return intersection(keyRange({ prefix }, limits), keyRange(bounds, limits))
   if (RANGE_FIELDS.some((name) => fields[name] !== undefined)) return range
   return 'key' in range && Object.keys(range).length === 1 ? range : { ...range, prefix: '' }
+}
+
+/**
+ * Returns the part of a range that follows a key, in the order of a scan. Throws InvalidArgumentError.
+ *
+ * @param folderOf returns the folder of a listing that contains the key, if any. All of it is skipped
+ */
+export function rangeAfterKey(
+  range: Range,
+  { after, reverse }: Pick<ScanOptions, 'after' | 'reverse'>,
+  limits: SizeLimits,
+  folderOf?: (key: Buffer) => Uint8Array | undefined,
+): Range {
+  const key = after === undefined ? NO_BYTES : boundBytes(after, limits)
+  if (key.length === 0) return range
+  const folder = folderOf?.(Buffer.from(key))
+  const next = folder === undefined ? keyAfter(key) : prefixEnd(folder)
+  const rest = reverse
+    ? { from: NO_BYTES, to: folder ?? key }
+    : { from: next ?? key, to: next ? undefined : key }
+  return intersection(keyRange(range, limits), rest)
+}
+
+function intersection(one: KeyRange, other: KeyRange): KeyRange {
+  const from = Buffer.compare(one.from, other.from) > 0 ? one.from : other.from
+  const [to] = [one.to, other.to].filter((end) => end !== undefined).sort((a, b) => Buffer.compare(a, b))
+  if (to === undefined || Buffer.compare(from, to) <= 0) return { from, to }
+  // Stay within the first range, which may be all that the user can read.
+  return { from: one.from, to: one.from }
 }
 
 /** An empty bound is valid: it sorts before every key. */

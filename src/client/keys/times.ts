@@ -49,7 +49,7 @@ export interface RevisionAtTime {
   readonly ambiguous: boolean
 }
 
-export type TimesOptions = Pick<ReadOptions, 'timeoutMs' | 'signal' | 'consistency'>
+export type TimesOptions = Pick<ReadOptions, 'timeoutMs' | 'signal' | 'failFast' | 'consistency'>
 
 /** @internal An entry whose times were requested has the known spans of its revisions, among others. */
 export interface TimedEntry extends KeyEntry {
@@ -76,7 +76,12 @@ export const TIMES_LEVEL: number = Level.Times
 /** @internal A read option: if the lookup for `times` fails, the read succeeds without them. */
 export const OPTIONAL_TIMES = Symbol('optionalTimes')
 
-const OPTIONS = new Set<string>(['timeoutMs', 'signal', 'consistency'] satisfies (keyof TimesOptions)[])
+const OPTIONS = new Set<string>([
+  'timeoutMs',
+  'signal',
+  'failFast',
+  'consistency',
+] satisfies (keyof TimesOptions)[])
 
 const NO_TIMES: TimesResult = Object.freeze({ spans: [], compactedRevision: 0 })
 
@@ -198,9 +203,9 @@ export class TimesCall {
   readonly #hasOwnTimeout: boolean
   #hasBegun = false
 
-  constructor(requests: TimesSource, { timeoutMs, signal, consistency }: TimesOptions = {}) {
+  constructor(requests: TimesSource, { timeoutMs, signal, failFast, consistency }: TimesOptions = {}) {
     this.#requests = requests
-    this.#options = { signal, consistency }
+    this.#options = { signal, failFast, consistency }
     this.#timeoutMs = checkTimeout(timeoutMs ?? requests.timeoutMs)
     this.#hasOwnTimeout = timeoutMs !== undefined
     this.#startedAt = requests.clock.now()

@@ -1,10 +1,8 @@
 import type { KeyEntry } from '../../wire/types.ts'
-import { type Bytes, type CallOptions, checkOptions, checkTimeout, signalOf } from '../calls/arguments.ts'
+import { type Bytes, CALL_OPTIONS, type CallOptions, checkOptions, checkTimeout } from '../calls/arguments.ts'
 import type { ClientDeps } from '../deps.ts'
 import { promiseOf } from '../calls/promise.ts'
 import type { Entry } from '../calls/results.ts'
-
-const CALL_OPTIONS = new Set(['timeoutMs', 'signal'])
 
 /** See `BalsaClient.touch`. */
 export function touch(deps: ClientDeps, key: Bytes, options?: CallOptions): Promise<Entry | undefined> {
@@ -14,9 +12,8 @@ export function touch(deps: ClientDeps, key: Bytes, options?: CallOptions): Prom
     const limitMs = checkTimeout(checkOptions(options, CALL_OPTIONS)?.timeoutMs ?? timeoutMs)
     const deadline = runtime.clock.now() + limitMs
     const remainingMs = (): number => Math.max(1, Math.ceil(deadline - runtime.clock.now()))
-    const signal = signalOf(options)
     const read = (next: (found: KeyEntry | undefined) => void): void => {
-      const call = { timeoutMs: Math.min(limitMs, remainingMs()), signal }
+      const call = { ...options, timeoutMs: Math.min(limitMs, remainingMs()) }
       requests.read('get', keys, undefined, call, ({ entries }) => next(entries[0]), reject)
     }
     const complete = (found: KeyEntry | undefined): void => resolve(found && namespace.entry(found))
@@ -30,7 +27,7 @@ export function touch(deps: ClientDeps, key: Bytes, options?: CallOptions): Prom
         remainingMs(),
         ([lease]) => (lease?.ttlMs ? complete(found) : read(complete)),
         reject,
-        signal,
+        options,
       )
     })
   })

@@ -28,7 +28,7 @@ import {
 } from '../calls/arguments.ts'
 import type { Namespace } from '../calls/namespace.ts'
 import type { Entry } from '../calls/results.ts'
-import { type Range, RANGE_FIELDS, rangeToRead } from './scan.ts'
+import { type Range, RANGE_FIELDS, rangeAfterKey, rangeToRead } from './scan.ts'
 import { incrementOf, integerBytes } from './counters.ts'
 import { DEFAULT_MAX_RESPONSE_BYTES } from '../../wire/commands/transaction.ts'
 
@@ -80,6 +80,8 @@ export type Operation =
   | { readonly get: Bytes }
   | {
       readonly scan: Range
+      /** Continue after this key, as in `ScanOptions`. */
+      readonly after?: Bytes | undefined
       readonly limit?: number | undefined
       readonly reverse?: boolean | undefined
       /** Leave all values empty. */
@@ -238,7 +240,7 @@ const OPERATIONS = Object.freeze({
   delete: ['previous'],
   increment: ['by', 'ttlMs', 'min', 'max'],
   get: [],
-  scan: ['limit', 'reverse', 'keysOnly'],
+  scan: ['after', 'limit', 'reverse', 'keysOnly'],
   transaction: [],
 } as const)
 const KINDS = Object.keys(OPERATIONS) as (keyof typeof OPERATIONS)[]
@@ -316,7 +318,9 @@ function prepareCondition(input: ExtendedIf, namespace: Namespace): Condition {
   const [subject] = subjects
   if (fields === undefined || subject === undefined || subjects.length > 1)
     throw new InvalidArgumentError(`a condition must have exactly one of ${SUBJECTS.join(', ')}`)
-  const range = namespace.range(Object.fromEntries(RANGE_FIELDS.map((name) => [name, fields[name]])))
+  const given: Range = Object.fromEntries(RANGE_FIELDS.map((name) => [name, fields[name]]))
+  // Unlike a read, a condition needs some field.
+  const range = namespace.range(fields['prefix'] === undefined ? given : rangeToRead(given, namespace.limits))
   const is = (fields['is'] ?? '=') as keyof typeof COMPARISONS
   if (!Object.hasOwn(COMPARISONS, is)) throw new InvalidArgumentError('`is` must be =, !=, <, <=, > or >=')
   if (subject === 'exists') {
@@ -442,8 +446,9 @@ function prepareStep(input: ExtendedOperation, namespace: Namespace, level: numb
     }
   if ('scan' in operation) {
     const limit = operation.limit === undefined ? 0 : checkCount('limit', operation.limit)
+    const { limits } = namespace
     const query = {
-      ...namespace.range(rangeToRead(operation.scan)),
+      ...namespace.range(rangeAfterKey(rangeToRead(operation.scan, limits), operation, limits)),
       limit,
       reverse: operation.reverse ?? false,
       keysOnly: operation.keysOnly ?? false,

@@ -1,6 +1,7 @@
 import { InvalidArgumentError, TimeoutError, UnavailableError } from '../../common/errors.ts'
 import {
   type Bytes,
+  CALL_OPTIONS,
   type CallOptions,
   type CasCondition,
   type CasOptions,
@@ -50,7 +51,7 @@ export type UpdateResultFor<Exact, Target, General> = [Exact] extends [Target]
     ? Exact
     : Extract<Target, General>
 
-const UPDATE_OPTIONS = new Set(['timeoutMs', 'signal', 'consistency', 'leaseId', 'ttlMs'])
+const UPDATE_OPTIONS = new Set([...CALL_OPTIONS, 'consistency', 'leaseId', 'ttlMs'])
 
 /** A call keeps its place in line for this long while its function first runs. If it then writes, it lines up again. */
 const MAX_FIRST_CHANGE_MS = 100

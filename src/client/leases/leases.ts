@@ -178,7 +178,7 @@ export class LeaseHolder {
       }
       this.#requests.write(
         { type: 'grantLease', lease: id, ttlMs, ...(owner && { owner }) },
-        paced(options),
+        paced({ ...options, failFast: false }),
         complete,
         fail,
         onSend,

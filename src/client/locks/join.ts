@@ -1,4 +1,5 @@
 import { AbortedError, InvalidArgumentError } from '../../common/errors.ts'
+import type { Claim } from '../../coordination/lock-queue.ts'
 import {
   type Branch,
   isAdmitted,
@@ -31,10 +32,9 @@ export interface JoinDeps extends StoreDeps {
   readonly grant: (id: bigint, terms: LeaseTerms & CallOptions) => Promise<Lease>
 }
 
-export interface JoinRequest {
+export interface JoinRequest extends Claim {
   readonly name: string
   readonly value: Value
-  readonly permits: number
 }
 
 /** A waiter's own place in a queue. */
@@ -76,7 +76,7 @@ export async function join(
 /** Throws InvalidArgumentError. */
 export function newWaiter(
   { namespace, runtime }: JoinDeps,
-  { name, value, permits }: JoinRequest,
+  { name, value, permits, mode }: JoinRequest,
 ): NewWaiter {
   const lease = newLeaseId(runtime)
   return {
@@ -84,6 +84,7 @@ export function newWaiter(
     lease,
     value: valueBytes(value, namespace.limits),
     permits,
+    mode,
   }
 }
 

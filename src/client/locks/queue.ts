@@ -1,3 +1,4 @@
+import { inspect } from 'node:util'
 import {
   AbortedError,
   CompactedError,
@@ -7,16 +8,20 @@ import {
 } from '../../common/errors.ts'
 import type { LeaseOwner } from '../../wire/keys/leases.ts'
 import {
+  type Claim,
+  claimValue,
   findNeighbors,
+  type LockMode,
   type QueuePage,
   type QueueQuery,
   MAX_PERMITS,
   permitsIn,
   permitsMismatch,
-  permitsValue,
+  SHARED_WITH_PERMITS,
 } from '../../coordination/lock-queue.ts'
 import {
   type Bytes,
+  CALL_OPTIONS,
   type CallOptions,
   checkOptions,
   checkTimeout,
@@ -53,7 +58,14 @@ const HOLDER_PAGE_SIZE = 100
 /** @deprecated Use `LockOptions`. */
 export type QueueOptions = LockOptions
 
+export type { LockMode }
+
 export interface LockOptions {
+  /**
+   * Callers with `shared` hold the lock together, and one with `exclusive` alone. All are served in order. `shared` cannot
+   * be combined with `permits`. Default: `exclusive`.
+   */
+  readonly mode?: LockMode | undefined
   /**
    * The number of callers that may hold the lock at a time, up to 1,000. A caller whose number differs from the holders' fails with
    * INVALID_ARGUMENT. Default: 1.
@@ -87,13 +99,13 @@ const QUEUE_OPTIONS = new Set<string>([
   'stopSignal',
 ] satisfies (keyof LockOptions)[])
 
-const LOCK_OPTIONS = new Set([...QUEUE_OPTIONS, 'permits'])
+const LOCK_OPTIONS = new Set([...QUEUE_OPTIONS, 'permits', 'mode'])
 
 /** A waiter gives up after this many leases in a row have ended before it could read the queue: its TTL is too short. */
 const MAX_UNUSED_LEASES = 10
 
 /** Includes `consistency`, so that callers can reuse their read options. */
-const LEADER_OPTIONS = new Set(['timeoutMs', 'signal', 'consistency'])
+const LEADER_OPTIONS = new Set([...CALL_OPTIONS, 'consistency'])
 
 /** The client methods that a queue uses. */
 export interface QueueClient {
@@ -147,7 +159,8 @@ export function keyGoneError(key: string): AbortedError {
  * watches only one key. Other keys under the name are ignored: a lock `report` is unaffected by a key `report/2024`.
  *
  * With several permits, a waiter gets its turn once fewer than that are ahead of it, and all of them state the same
- * number. It never passes one that states another, which may expect to be alone.
+ * number. It never passes one that states another, which may expect to be alone. A reader ignores the readers ahead of
+ * it, and so watches only the nearest writer.
  */
 export async function waitInQueue(
   client: QueueClient,
@@ -160,7 +173,8 @@ export async function waitInQueue(
   if (`${checkKeyPart('a lock or election name', name)}` === '')
     throw new InvalidArgumentError('a lock or election name must not be empty')
   checkQueueOptions(checked)
-  const stated = deps.kind === 'lock' ? permitsValue(checked.permits ?? 1) : value
+  const stated =
+    deps.kind === 'lock' ? claimValue({ mode: checked.mode, permits: checked.permits ?? 1 }) : value
   return withDeadline(`waiting for ${JSON.stringify(name)}`, deps.runtime.clock, checked, (signal) =>
     reachFront(client, deps, name, stated, { ...checked, signal }),
   )
@@ -170,12 +184,16 @@ export async function waitInQueue(
 export function checkQueueOptions({
   ttlMs = DEFAULT_TTL_MS,
   permits = 1,
+  mode = 'exclusive',
   waitMs = 0,
   stopSignal,
 }: LockOptions): void {
   checkCount('ttlMs', ttlMs)
   if (checkCount('permits', permits) > MAX_PERMITS)
     throw new InvalidArgumentError(`permits must be at most ${MAX_PERMITS}, not ${permits}`)
+  if (mode !== 'exclusive' && mode !== 'shared')
+    throw new InvalidArgumentError(`mode must be 'exclusive' or 'shared', not ${inspect(mode)}`)
+  if (mode === 'shared' && permits > 1) throw new InvalidArgumentError(SHARED_WITH_PERMITS)
   if (waitMs !== 0) checkTimeout(waitMs, 'waitMs')
   if (stopSignal !== undefined) checkSignal(stopSignal)
 }
@@ -196,7 +214,7 @@ export async function reachFront(
   since?: number,
   joined?: Place,
 ): Promise<AcquiredTurn> {
-  const { ttlMs = DEFAULT_TTL_MS, permits = 1, waitMs, timeoutMs, stopSignal } = options
+  const { ttlMs = DEFAULT_TTL_MS, permits = 1, mode, waitMs, timeoutMs, stopSignal } = options
   const { kind, reporter, runtime } = deps
   const { clock } = runtime
   const ended = new AbortController()
@@ -208,7 +226,7 @@ export async function reachFront(
   const backoff = new Backoff(runtime.random)
   let hasResponded = since !== undefined
   let unusedLeases = 0
-  const wait = { permits, signal, limit: waitLimit.signal, onRead: () => void (unusedLeases = 0) }
+  const wait = { permits, mode, signal, limit: waitLimit.signal, onRead: () => void (unusedLeases = 0) }
   const grant: QueueDeps['grant'] = async (id, terms) => {
     const lease = await deps.grant(id, terms)
     hasResponded = true
@@ -223,7 +241,7 @@ export async function reachFront(
         const terms = { ttlMs, timeoutMs, signal: joining }
         const place =
           (lastError === undefined ? joined : undefined) ??
-          (await join({ ...deps, grant }, { name, value, permits }, terms))
+          (await join({ ...deps, grant }, { name, value, permits, mode }, terms))
         hasJoined = true
         unusedLeases++
         const outcome = await waitInPlace(client, deps, name, place, wait)
@@ -246,8 +264,7 @@ export async function reachFront(
   }
 }
 
-interface Wait {
-  readonly permits: number
+interface Wait extends Claim {
   readonly signal: AbortSignal
   /** Aborted with a LockedError after `waitMs`. */
   readonly limit: AbortSignal
@@ -277,7 +294,7 @@ async function waitInPlace(
         token,
         read,
         (entry) => isWaiterIn(name, entry),
-        permits,
+        wait,
       )
       lease.signal.throwIfAborted()
       wait.onRead()

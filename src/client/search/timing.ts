@@ -42,5 +42,5 @@ export const REFUSAL_GRACE_MS = 10_000
 /** After this long without an attempt, earlier errors are out of date. A silent node times out sooner. */
 export const ERROR_TTL_MS = 60_000
 
-/** No shorter than the longest pause between rounds, so that the next fail-fast call can dial immediately. */
+/** No shorter than the longest pause between rounds, so that Keyv's next call can dial immediately. */
 export const CIRCUIT_OPEN_MS = 500

@@ -71,6 +71,13 @@ export class Topology {
     return this.addresses.some((address) => !this.isAvoided(address))
   }
 
+  /** True if some node responds and does not call itself stale. It may be waiting for an election. */
+  get hasServingNode(): boolean {
+    return [...this.#addresses.values()].some(
+      ({ hello, state }) => (state === 'responding' || state === 'stale') && hello?.isStale !== true,
+    )
+  }
+
   get(address: string): Readonly<Address> {
     return this.#addresses.get(address) ?? untried('advertised')
   }

@@ -33,6 +33,7 @@ const OPTIONS = new Set<string>([
     'toRevision',
     'timeoutMs',
     'signal',
+    'failFast',
   ] satisfies (keyof ChangesOptions)[]),
 ])
 
@@ -48,6 +49,7 @@ interface Query {
   readonly toRevision: number | undefined
   readonly timeoutMs: number | undefined
   readonly signal: AbortSignal | undefined
+  readonly failFast: boolean | undefined
 }
 
 /** @internal See `BalsaClient.changes`. */
@@ -63,13 +65,14 @@ export function changesOf(
 function checkQuery(deps: ClientDeps, range: Range, options: ChangesOptions): Query {
   const { since, until, fromRevision, toRevision, timeoutMs } = checkOptions(options, OPTIONS) ?? {}
   const query: Query = {
-    range: keyRange(rangeToRead(range), deps.namespace.limits),
+    range: keyRange(rangeToRead(range, deps.namespace.limits), deps.namespace.limits),
     sinceMs: since === undefined ? undefined : checkDate('since', since),
     untilMs: until === undefined ? undefined : checkDate('until', until),
     fromRevision: fromRevision === undefined ? undefined : checkCount('fromRevision', fromRevision),
     toRevision: toRevision === undefined ? undefined : checkCount('toRevision', toRevision),
     timeoutMs: timeoutMs === undefined || timeoutMs === null ? undefined : checkTimeout(timeoutMs),
     signal: signalOf(options),
+    failFast: options?.failFast,
   }
   if ((since === undefined) === (fromRevision === undefined))
     throw new InvalidArgumentError('specify either since or fromRevision')

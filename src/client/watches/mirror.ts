@@ -59,7 +59,7 @@ interface Snapshot {
   readonly entries: Map<string, Entry>
 }
 
-const WAIT_OPTIONS = new Set<string>(['timeoutMs', 'signal'] satisfies (keyof CallOptions)[])
+const WAIT_OPTIONS = new Set<string>(['timeoutMs', 'signal', 'failFast'] satisfies (keyof CallOptions)[])
 
 /**
  * A live in-memory copy of a range: a map from keys, as strings, to entries. It is always a consistent snapshot at

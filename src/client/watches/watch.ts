@@ -88,7 +88,7 @@ export class OpenWatches {
       signal,
     } = checkOptions(options, OPTIONS) ?? {}
     const spec = {
-      range: namespace.range(rangeToRead(range)),
+      range: namespace.range(rangeToRead(range, namespace.limits)),
       previous,
       times,
       silenceMs: checkSilence(timeoutMs),

@@ -1,6 +1,6 @@
 import { listLeases, listLocks } from '../../api/balsa/inspection.ts'
 import type { LeaseOwner } from '../../wire/keys/leases.ts'
-import { type HeldLock, readHeldLocks, withTidyValue } from '../../coordination/lock-holders.ts'
+import { type HeldLock, modeOf, readHeldLocks, withTidyValue } from '../../coordination/lock-holders.ts'
 import type { Contender } from '../../wire/admin/locks.ts'
 import { keyString } from '../../wire/keys/transaction.ts'
 import { parseBytes, parseLeaseIds } from '../keys/fields.ts'
@@ -44,7 +44,7 @@ export function lockMethods({ router }: ConsoleDeps): Methods<keyof LocksApi> {
 }
 
 function lockRow({ name, permits, holders, waiters, waiterCount }: HeldLock): LockRow {
-  const [first, ...queue] = [...holders, ...waiters].map((each) => contenderRow(withTidyValue(each, permits)))
+  const [first, ...queue] = [...holders, ...waiters].map((each) => contenderRow(each, permits))
   const holderCount = holders.length
   return {
     name: keyString(name),
@@ -56,8 +56,10 @@ function lockRow({ name, permits, holders, waiters, waiterCount }: HeldLock): Lo
   }
 }
 
-function contenderRow({ lease, value, owner, ...rest }: Contender): ContenderRow {
-  return { ...rest, lease: String(lease), value: keyString(value), owner: owner && ownerRow(owner) }
+function contenderRow(contender: Contender, permits: number): ContenderRow {
+  const { lease, value, owner, ...rest } = withTidyValue(contender, permits)
+  const mode = modeOf(contender)
+  return { ...rest, lease: String(lease), value: keyString(value), mode, owner: owner && ownerRow(owner) }
 }
 
 function ownerRow({ sinceMs, ...rest }: LeaseOwner): OwnerRow {

@@ -1,3 +1,4 @@
+import type { LockMode } from '../../coordination/lock-queue.ts'
 import type { LeaseOwner } from '../../wire/keys/leases.ts'
 import type { Contender, LeaseListResponse, LeaseSummary } from '../../wire/admin/locks.ts'
 import type { Bytes } from '../keys/types.ts'
@@ -20,6 +21,7 @@ export interface LocksQuery {
 export interface ContenderRow extends Omit<Contender, 'lease' | 'value' | 'owner'> {
   readonly lease: string
   readonly value: Bytes
+  readonly mode: LockMode
   readonly owner: OwnerRow | undefined
 }
 

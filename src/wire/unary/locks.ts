@@ -11,6 +11,8 @@ export interface LockRequest {
   readonly permits: number
   readonly value: Uint8Array
   readonly noWait: boolean
+  /** An unknown mode counts as exclusive, as at a node that knows none. */
+  readonly mode: 'exclusive' | 'shared'
 }
 
 export interface LockResponse {
@@ -71,6 +73,7 @@ export const lockMethod: LocksMethod<LockRequest, LockResponse> = Object.freeze(
     permits: [3, uint32],
     value: [4, bytes],
     noWait: [5, bool],
+    mode: [6, stringEnum(['exclusive', 'shared'] as const, () => 'exclusive')],
   }),
   response: message<LockResponse>({ key: [1, bytes], token: [2, uint] }),
 })

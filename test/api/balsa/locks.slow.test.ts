@@ -109,6 +109,23 @@ describe('Locks.Lock', () => {
     await assert.rejects(client.lock('pool'), { code: 'INVALID_ARGUMENT' })
   })
 
+  it('shares a lock among its readers and those of the library, in order', async () => {
+    const SHARED = { mode: 'LOCK_MODE_SHARED' }
+    const reader = await client.lock('book', { mode: 'shared' })
+    const other = await lock('book', { ...SHARED, noWait: true })
+    assert.deepEqual(await lock('book', { noWait: true }), { error: 'LOCKED' })
+    const writer = client.lock('book')
+    await queued(client, 'book', 3)
+    assert.deepEqual(await lock('book', { ...SHARED, noWait: true }), { error: 'LOCKED' })
+    const late = [lock('book', SHARED), lock('book', SHARED)]
+    const tokens = await queued(client, 'book', 5)
+    await Promise.all([reader.release(), client.delete(other.key!)])
+    await (await writer).release()
+    assert.deepEqual((await Promise.all(late)).map(({ token }) => token).sort(), tokens.slice(3).sort())
+    for (const more of [{ permits: 2 }, { value: Buffer.from('v') }])
+      assert.deepEqual(await lock('book', { ...SHARED, ...more }), INVALID)
+  })
+
   it('ignores data and nested locks under its name, and overwrites nothing', async () => {
     const lease = await grpc.grant()
     const key = `data/${lease.toString(16)}`

@@ -1,6 +1,12 @@
 import type { Caller } from '../../../rpc/message-stream.ts'
 import { refusal, refusalFor } from '../../../wire/errors/error-detail.ts'
-import { MAX_PERMITS, permitsIn, permitsMismatch, permitsValue } from '../../../coordination/lock-queue.ts'
+import {
+  claimValue,
+  MAX_PERMITS,
+  permitsIn,
+  permitsMismatch,
+  SHARED_WITH_PERMITS,
+} from '../../../coordination/lock-queue.ts'
 import {
   deleteStep,
   hasLease,
@@ -20,15 +26,18 @@ export async function lock(
   request: LockRequest,
   caller: BlockingCaller,
 ): Promise<LockResponse> {
-  const { name, lease } = request
+  const { name, lease, mode } = request
   const permits = request.permits || 1
   checkWaiter('name', name, lease)
   if (permits > MAX_PERMITS) throw invalidCall(`permits must be at most ${MAX_PERMITS}, not ${permits}`)
   if (permits > 1 && request.value.length > 0)
     throw invalidCall('a lock with several permits cannot have a value: omit one of the two')
+  if (mode === 'shared' && permits > 1) throw invalidCall(SHARED_WITH_PERMITS)
+  if (mode === 'shared' && request.value.length > 0)
+    throw invalidCall('a shared lock cannot have a value: omit the mode or the value')
   if (permitsIn(request.value) > 1)
     throw invalidCall('a value of the form permits=N is reserved for semaphores: set permits instead')
-  const value = permits > 1 ? Buffer.from(permitsValue(permits)) : request.value
+  const value = request.value.length > 0 ? request.value : Buffer.from(claimValue({ mode, permits }))
   const holder = await takeTurn(store, { ...request, permits, value }, caller, (held) => held)
   if (holder === undefined)
     throw new CallError(refusal('LOCKED', `lock ${JSON.stringify(name)} is held by another client`))
@@ -53,7 +62,7 @@ export function checkWaiter(field: string, name: string, lease: bigint): void {
   if (lease === 0n) throw invalidCall('a lease is required: grant one with Kv.GrantLease')
 }
 
-interface TurnRequest extends LockRequest, Pick<QueueRules, 'conditions' | 'reset'> {
+interface TurnRequest extends Omit<LockRequest, 'mode'>, Pick<QueueRules, 'conditions' | 'mode' | 'reset'> {
   /** Another value that an earlier try may have given the key. */
   readonly laterValue?: Uint8Array
 }

@@ -2,6 +2,7 @@ import {
   type Contender,
   type HeldLock,
   InspectionClient,
+  modeOf,
   withTidyValue,
 } from '../../../client/admin/inspection.ts'
 import { formatCount } from '../../../common/format.ts'
@@ -19,6 +20,7 @@ export interface LockListFlags {
 const COLUMNS: readonly Omit<FittedColumn, 'cells'>[] = [
   { title: 'name', minWidth: 16 },
   { title: 'state' },
+  { title: 'mode' },
   { title: 'host', minWidth: 12 },
   { title: 'pid', isNumeric: true },
   { title: 'age', isNumeric: true },
@@ -48,7 +50,7 @@ export async function listLocks(
   const now = Date.now()
   const rows = locks.flatMap((lock) => rowsOf(lock, now))
   const columns = COLUMNS.map((column, i) => ({ ...column, cells: rows.map((cells) => cells[i] ?? '') }))
-  // Only elections, semaphores and jobs have values.
+  // Only elections, semaphores and jobs have values, and only locks with readers show modes.
   const filled = columns.filter(({ cells }) => cells.length === 0 || cells.some((cell) => cell !== ''))
   const { context } = invocation
   const width = context.stdout.isTTY === true ? context.stdout.columns || 80 : Infinity
@@ -68,7 +70,9 @@ function ageOf({ owner }: Contender, now: number): number | undefined {
 function rowsOf({ name, permits, holders, waiters, waiterCount }: HeldLock, now: number): string[][] {
   const label = display(name, 'utf8')
   const usage = `${formatCount(holders.length)} of ${formatCount(permits)} held`
-  const rows = [...holders, ...waiters].map((contender, position) => {
+  const queue = [...holders, ...waiters]
+  const hasReaders = queue.some((contender) => modeOf(contender) === 'shared')
+  const rows = queue.map((contender, position) => {
     const { owner, token, lease, value, valueBytes } = withTidyValue(contender, permits)
     const age = ageOf(contender, now)
     const role = owner?.isElection === true ? 'leader' : 'holder'
@@ -77,6 +81,7 @@ function rowsOf({ name, permits, holders, waiters, waiterCount }: HeldLock, now:
     return [
       label,
       position < holders.length ? role : `waiter ${position + 1 - holders.length}`,
+      hasReaders ? modeOf(contender) : '',
       owner?.host ?? '-',
       `${owner?.pid ?? '-'}`,
       age === undefined ? '-' : formatRoundedDuration(age),
@@ -91,7 +96,7 @@ function rowsOf({ name, permits, holders, waiters, waiterCount }: HeldLock, now:
   return rows
 }
 
-function jsonLock({ name, permits, holders, waiters, waiterCount }: HeldLock, now: number): object {
+function jsonLock({ name, mode, permits, holders, waiters, waiterCount }: HeldLock, now: number): object {
   const contenders = [...holders, ...waiters].map((contender) => {
     const { owner, token, lease, ttlMs, leftMs, value, valueBytes } = contender
     return {
@@ -104,6 +109,7 @@ function jsonLock({ name, permits, holders, waiters, waiterCount }: HeldLock, no
       leftMs,
       value: Buffer.from(value).toString(),
       valueBytes,
+      mode: modeOf(contender),
     }
   })
   const owner = holders[0]?.owner
@@ -111,6 +117,7 @@ function jsonLock({ name, permits, holders, waiters, waiterCount }: HeldLock, no
   return {
     ...jsonKey(name, 'utf8'),
     kind,
+    mode,
     permits,
     holder: contenders[0],
     holders: contenders.slice(0, holders.length),

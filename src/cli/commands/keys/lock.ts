@@ -1,6 +1,6 @@
-import type { Command, Option } from 'commander'
+import { type Command, Option } from 'commander'
 import type { Leadership, Lock } from '../../../client/locks/locks.ts'
-import type { QueueOptions } from '../../../client/locks/queue.ts'
+import type { LockMode, QueueOptions } from '../../../client/locks/queue.ts'
 import { ownerOfDetails } from '../../../client/jobs/admin.ts'
 import { MAX_LISTED } from '../../../client/admin/inspection.ts'
 import { type BalsaError, JobNotRecordedError, LockLostError } from '../../../common/errors.ts'
@@ -39,6 +39,7 @@ interface HoldOptions {
   readonly wait?: number
   readonly value?: string
   readonly permits?: number
+  readonly mode?: LockMode
 }
 
 /**
@@ -59,6 +60,12 @@ export function addLock(program: Command, invocation: Invocation): void {
       'let this many hold the lock at a time; all must pass the same number',
       parseCount,
     )
+    .addOption(
+      new Option(
+        '--mode <mode>',
+        'shared: hold the lock together with other readers (default: exclusive)',
+      ).choices(['exclusive', 'shared']),
+    )
     .option('--prefix <prefix>', 'with ls: only locks whose names start with this')
     .option('--limit <count>', 'with ls: maximum number of locks', parseCount, 100)
     .option(
@@ -70,7 +77,11 @@ export function addLock(program: Command, invocation: Invocation): void {
   command.action(
     async (name: string, commandArgs: string[], flags: HoldOptions & LockListFlags & { prefix?: string }) => {
       const isGiven = (option: string): boolean => command.getOptionValueSource(option) === 'cli'
-      if (name === 'ls' && commandArgs.length === 0 && !['ttl', 'wait', 'grace', 'permits'].some(isGiven)) {
+      if (
+        name === 'ls' &&
+        commandArgs.length === 0 &&
+        !['ttl', 'wait', 'grace', 'permits', 'mode'].some(isGiven)
+      ) {
         const { listLocks } = await import('./lock-list.ts')
         return withClient(command, invocation, (call) =>
           interruptible(invocation.context.signals, (signal) =>
@@ -88,10 +99,11 @@ export function addLock(program: Command, invocation: Invocation): void {
         )
       const launch = launchOf(commandArgs)
       return withInterruptibleClient(command, invocation, flags, async (call, options) => {
-        await using lock = await call.client.lock(
-          name,
-          flags.permits ? { ...options, permits: flags.permits } : options,
-        )
+        await using lock = await call.client.lock(name, {
+          ...options,
+          mode: flags.mode,
+          permits: flags.permits,
+        })
         return await runHolding(call, launch, lock, flags, options.signal)
       })
     },

@@ -108,6 +108,7 @@ const LOCK_COLUMNS: readonly Column<LockRow>[] = [
       <>
         <KeyLink name={name} isPrefix />{' '}
         {holder.owner?.isElection && <span class="badge accent">election</span>}
+        {holder.mode === 'shared' && <span class="badge accent">shared</span>}
       </>
     ),
   },
@@ -194,12 +195,13 @@ function Contender({
   readonly contender: ContenderRow
   readonly isWaiting?: true
 }) {
-  const { owner, lease, value, valueBytes } = contender
+  const { owner, lease, mode, value, valueBytes } = contender
   const shown = value.slice(0, MAX_VALUE_BYTES)
   return (
     <>
       {owner ? <Owner owner={owner} /> : `lease ${lease}`}
       {owner && <small>{isWaiting ? `waiting for ${formatAge(owner.ageMs)}` : `lease ${lease}`}</small>}
+      {isWaiting && mode === 'shared' && <small>shared</small>}
       {valueBytes > 0 && (
         <small>
           value <code dir="ltr">{escapeKey(shown) + (valueBytes > shown.length ? '…' : '')}</code>
@@ -210,11 +212,13 @@ function Contender({
 }
 
 function Holders({ lock: { holder, queue, holderCount, permits } }: { readonly lock: LockRow }) {
-  if (permits === 1) return <Contender contender={holder} />
+  if (permits === 1 && holderCount === 1) return <Contender contender={holder} />
   return (
     <details>
       <summary>
-        {formatCount(holderCount)} of {formatCount(permits)} held
+        {permits === 1
+          ? pluralize(holderCount, 'reader')
+          : `${formatCount(holderCount)} of ${formatCount(permits)} held`}
       </summary>
       <ol>
         {[holder, ...queue].slice(0, holderCount).map((contender) => (
