@@ -4,17 +4,20 @@ import { EventEmitter, once } from 'node:events'
 import { after, describe, it, type TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { isDeepStrictEqual } from 'node:util'
+import { isDeepStrictEqual, promisify } from 'node:util'
 import { startTestCluster } from 'balsa/testing'
+import session from 'express-session'
 import { type Service, type ServiceOptions, startService } from './service.ts'
+import { SessionStore } from './sessions.ts'
 
 const cluster = await startTestCluster({ nodes: 3 })
 
 /** Returns a new client, namespaced to the test. */
-const storeOf = (t: TestContext, timeoutMs = 30_000) => cluster.client({ timeoutMs }).namespace(`${t.name}/`)
+const storeOf = (t: TestContext) =>
+  cluster.client({ timeoutMs: 30_000, failFast: true }).namespace(`${t.name}/`)
 
 function start(t: TestContext, options?: Partial<ServiceOptions>, store = storeOf(t)): Promise<Service> {
-  const defaults = { port: 0, jobsPerMinute: 100, schedules: [], onError: () => {} }
+  const defaults = { port: 0, jobsPerMinute: 100, secret: 'test', schedules: [], onError: () => {} }
   return startService(store, { ...defaults, handler: async (input) => input, ...options })
 }
 
@@ -26,6 +29,24 @@ async function put({ url }: Service, path: string): Promise<number> {
 
 async function get({ url }: Service, path: string): Promise<unknown> {
   return (await fetch(`${url}/users/${path}`)).json()
+}
+
+/** Logs in, and returns a function that makes requests with that session. */
+async function logIn({ url }: Service, user: string) {
+  const { headers } = await fetch(`${url}/shop/login/${user}`, { method: 'POST' })
+  const cookie = headers.getSetCookie()[0]!.split(';')[0]!
+  return async (service: Service, request: string, key = '') => {
+    const [method, path] = request.split(' ')
+    const response = await fetch(`${service.url}/shop${path}`, {
+      method: method!,
+      headers: { cookie, 'idempotency-key': key },
+    })
+    const text = await response.text()
+    return {
+      status: response.status,
+      body: (text && JSON.parse(text)) as { id: string; orders: { id: string }[]; next?: string },
+    }
+  }
 }
 
 async function eventually(read: () => Promise<unknown>, expected: unknown): Promise<void> {
@@ -125,18 +146,78 @@ describe('the example service', () => {
     assert.equal(new Set(added).size, 10)
   })
 
+  it('sells its stock exactly once through a killed leader, and lists the orders page by page', async (t) => {
+    await storeOf(t).put('shop/stock/pen', '50')
+    await using one = await start(t)
+    await using other = await start(t)
+    const ada = await logIn(one, 'ada')
+    const order = (service: Service) =>
+      Array.from({ length: 60 }, (_, i) => ada(service, 'POST /orders/pen', `${i}`))
+    const leader = await cluster.leader()
+    const requests = order(one)
+    await Promise.race(requests)
+    await leader.kill()
+    const responses = await Promise.all(requests)
+    assert.deepEqual(await Promise.all(order(other)), responses)
+    const placed = responses.filter(({ status }) => status !== 409).map(({ body }) => body.id)
+    assert.equal(placed.length, 50)
+    await leader.restart()
+
+    const listed: string[] = []
+    for (let after: string | undefined = ''; after !== undefined;) {
+      const { body } = await ada(other, `GET /orders?after=${after}`)
+      listed.push(...body.orders.map(({ id }) => id))
+      after = body.next
+    }
+    assert.deepEqual(listed, placed.sort().reverse())
+    assert.deepEqual((await (await logIn(one, 'ad'))(one, 'GET /orders')).body, { orders: [] })
+  })
+
+  it('logs a user out everywhere, and leaves nothing behind', async (t) => {
+    await using one = await start(t)
+    await using other = await start(t)
+    const [phone, laptop, grace] = [
+      await logIn(one, 'ada'),
+      await logIn(other, 'ada'),
+      await logIn(one, 'grace'),
+    ]
+    assert.equal((await phone(other, 'GET /orders')).status, 200)
+    await laptop(one, 'POST /logout-everywhere')
+    const statuses = [phone, laptop, grace].map(async (session) => (await session(one, 'GET /orders')).status)
+    assert.deepEqual(await Promise.all(statuses), [401, 401, 200])
+    assert.equal(await storeOf(t).count({ prefix: 'shop/sessions/' }), 2)
+  })
+
+  it('keeps a session and its index entry alive together, and never brings one back', async (t) => {
+    const store = new SessionStore(storeOf(t), 2000)
+    const data = { user: 'ada', cookie: new session.Cookie() }
+    const save = () => promisify(store.set.bind(store))('1', data)
+    await save()
+    for (let i = 0; i < 15; i++) await sleep(200).then(() => promisify(store.touch.bind(store))('1', data))
+    assert.equal(await storeOf(t).count({ prefix: '' }), 2)
+    await store.logOutEverywhere('ada')
+    await save()
+    assert.equal(await storeOf(t).count({ prefix: '' }), 0)
+  })
+
   it('serves flags while the whole cluster is down, and recovers afterward', async (t) => {
-    await using service = await start(t, {}, storeOf(t, 1000))
+    await using service = await start(t, {}, storeOf(t))
+    const ada = await logIn(service, 'ada')
     assert.deepEqual(await get(service, 'ada/flags/charts'), { enabled: false })
     await storeOf(t).put('flags/charts', '100')
     await eventually(() => get(service, 'ada/flags/charts'), { enabled: true })
 
     await Promise.all(cluster.nodes.map((node) => node.kill()))
+    t.mock.method(console, 'error', () => {})
+    const startedAt = performance.now()
     assert.equal(await put(service, 'ada/jobs/1'), 503)
+    assert.equal((await ada(service, 'GET /orders')).status, 503)
+    assert.ok(performance.now() - startedAt < 10_000, 'far less than the timeout')
     assert.deepEqual(await get(service, 'ada/flags/charts'), { enabled: true })
 
     await Promise.all(cluster.nodes.map((node) => node.restart()))
     await eventually(() => put(service, 'ada/jobs/1'), 202)
     await eventually(() => get(service, 'ada/jobs/1'), { state: 'done', result: {} })
+    assert.equal((await ada(service, 'GET /orders')).status, 200)
   })
 })

@@ -1,18 +1,22 @@
 import { once } from 'node:events'
-import { createServer, type IncomingMessage } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { BalsaClient } from 'balsa-client'
+import { type BalsaClient, BalsaError } from 'balsa-client'
+import express, { type ErrorRequestHandler } from 'express'
+import { rateLimit } from 'express-rate-limit'
 import { isEnabled } from './flags.ts'
 import { type Handler, JobQueue } from './queue.ts'
-import { isAllowed } from './rate-limit.ts'
+import { RateLimitStore } from './rate-limit.ts'
 import { runSchedule, type Schedule } from './scheduler.ts'
+import { shopRoutes } from './shop.ts'
 
 export interface ServiceOptions {
   readonly port: number
   readonly handler: Handler
   readonly schedules: readonly Schedule[]
   readonly jobsPerMinute: number
+  /** Signs the session cookies. All instances need the same one. */
+  readonly secret: string
   readonly onError: (error: unknown) => void
 }
 
@@ -20,7 +24,6 @@ export interface Service extends AsyncDisposable {
   readonly url: string
 }
 
-const ROUTE = /^\/users\/([\w-]+)\/(jobs|flags)\/([\w-]+)(?:\?(.*))?$/
 const RETRY_MS = 1000
 
 /**
@@ -28,45 +31,44 @@ const RETRY_MS = 1000
  * up yet.
  */
 export async function startService(client: BalsaClient, options: ServiceOptions): Promise<Service> {
-  const { port, handler, schedules, jobsPerMinute, onError } = options
+  const { port, handler, schedules, jobsPerMinute, secret, onError } = options
   const queue = new JobQueue(client.namespace('jobs/'))
-  const counters = client.namespace('requests/')
   const flags = await client.namespace('flags/').mirror({ prefix: '' }, { wait: true })
   flags.on('error', onError)
 
-  async function handleRequest({
-    method,
-    url = '',
-  }: IncomingMessage): Promise<[status: number, body: unknown]> {
-    const [, user = '', resource, name = '', query] = ROUTE.exec(url) ?? []
-    switch (`${method} ${resource}`) {
-      case 'GET flags':
-        return [200, { enabled: isEnabled(flags, name, user) }]
-      case 'PUT jobs':
-        if (!(await isAllowed(counters, user, jobsPerMinute)))
-          return [429, { error: 'too many jobs: try again in a minute' }]
-        await queue.add(`${user}/${name}`, Object.fromEntries(new URLSearchParams(query)))
-        return [202, { id: name }]
-      case 'GET jobs': {
-        const status = await queue.status(`${user}/${name}`)
-        return status ? [200, status] : [404, { error: 'no such job' }]
-      }
-      default:
-        return [404, { error: 'no such route' }]
-    }
+  const limit = rateLimit({
+    store: new RateLimitStore(client.namespace('requests/')),
+    windowMs: 60_000,
+    limit: jobsPerMinute,
+    keyGenerator: ({ params }) => String(params['user']),
+    passOnStoreError: true,
+  })
+  const failClosed: ErrorRequestHandler = (error, _request, response, next) => {
+    const isOutage = error instanceof BalsaError && (error.retryable || error.outcomeUnknown)
+    if (!isOutage) return next(error)
+    onError(error)
+    if (!response.headersSent)
+      response.status(503).json({ error: 'the store is unavailable: retry the request' })
   }
 
-  const server = createServer((request, response) => {
-    void handleRequest(request)
-      .catch((error: unknown) => {
-        onError(error)
-        return [503, { error: 'the store is unavailable: retry the request' }] as const
-      })
-      .then(([status, body]) =>
-        response.writeHead(status, { 'content-type': 'application/json' }).end(JSON.stringify(body)),
-      )
+  const app = express()
+  app.get('/users/:user/flags/:name', ({ params }, response) => {
+    response.json({ enabled: isEnabled(flags, params.name, params.user) })
   })
-  await once(server.listen(port, '127.0.0.1'), 'listening')
+  app
+    .route('/users/:user/jobs/:id')
+    .put(limit, async ({ params, query }, response) => {
+      await queue.add(jobOf(params), { ...query })
+      response.status(202).json({ id: params.id })
+    })
+    .get(async ({ params }, response) => {
+      const status = await queue.status(jobOf(params))
+      response.status(status ? 200 : 404).json(status ?? { error: 'no such job' })
+    })
+  app.use('/shop', shopRoutes(client.namespace('shop/'), secret))
+  app.use(failClosed)
+  const server = app.listen(port, '127.0.0.1')
+  await once(server, 'listening')
 
   const shutdown = new AbortController()
   const { signal } = shutdown
@@ -90,4 +92,9 @@ export async function startService(client: BalsaClient, options: ServiceOptions)
       flags.close()
     },
   }
+}
+
+/** A name from a URL may contain a slash, which must not reach into another user's keys. */
+function jobOf({ user, id }: { user: string; id: string }): string {
+  return `${encodeURIComponent(user)}/${id}`
 }

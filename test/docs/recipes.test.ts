@@ -56,12 +56,6 @@ interface Recipes {
       job: () => void,
     ) => { destroy(): unknown }
   }
-  readonly 'Rate limit': {
-    readonly isAllowed: (client: BalsaClient, user: string, limit: number) => Promise<boolean>
-  }
-  readonly 'Expiring counter': {
-    readonly countFailure: (client: BalsaClient, user: string) => Promise<number>
-  }
   readonly 'Seats and stock': {
     readonly takeSeat: (client: BalsaClient, event: string, user: string, seats: number) => Promise<boolean>
     readonly takeStock: (client: BalsaClient, items: Record<string, number>) => Promise<boolean>
@@ -227,24 +221,6 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     await closed
     assert.deepEqual(await states(), ['done'])
     assert.equal(send.mock.callCount(), 1)
-  })
-
-  it('enforces a rate limit', async () => {
-    const { isAllowed } = await recipe('Rate limit')
-    const answers: boolean[] = []
-    for (let i = 0; i < 4; i++) answers.push(await isAllowed(client, 'ada', 2))
-    assert.deepEqual(answers, [true, true, false, false])
-    assert.equal(await isAllowed(client, 'grace', 2), true)
-    const together = await Promise.all(Array.from({ length: 6 }, () => isAllowed(client, 'joan', 3)))
-    assert.ok(together.filter(Boolean).length <= 3)
-  })
-
-  it('counts with an expiring key', async () => {
-    const { countFailure } = await recipe('Expiring counter')
-    await Promise.all([1, 2, 3].map(() => countFailure(client, 'ada')))
-    const counter = await client.get('failures/ada')
-    assert.equal(counter?.json(), 3)
-    assert.ok(counter?.lease)
   })
 
   it('never oversells seats or stock', async () => {

@@ -173,7 +173,14 @@ export const DRIVERS: Readonly<Record<string, Driver>> = {
     const stopped = new Promise<void>((resolve) => (stop = resolve))
     onShutdown(stop)
     const handler = (_input: unknown, signal: AbortSignal) => work(signal).finally(stop)
-    const options = { port: 0, handler, schedules: [], jobsPerMinute: 1, onError: console.error }
+    const options = {
+      port: 0,
+      handler,
+      schedules: [],
+      jobsPerMinute: 1,
+      secret: 'test',
+      onError: console.error,
+    }
     const service = await startService!<AsyncDisposable>(client, options)
     await stopped
     await service[Symbol.asyncDispose]()
