@@ -3,9 +3,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { outsidePromises } from '../../campaigns/sim/engine/microtasks.ts'
 import { UNTRACKED_PREFIX } from '../../campaigns/sim/workload/operation.ts'
-import type { BalsaClient } from '../../src/client/client.ts'
 import type { BalsaError } from '../../src/common/errors.ts'
-import type { CallOptions } from '../../src/index.ts'
+import { CALLS } from '../support/client-calls.ts'
 import { Outcome } from '../support/manual-clock.ts'
 import { ENTRANCES, FAULTS, Scene } from './scene.ts'
 
@@ -35,31 +34,8 @@ function failure(scene: Scene, call: Promise<unknown>): { error: BalsaError; ms:
   return scene.calm.waitFor(failed)
 }
 
-const CALLS: Record<string, (client: BalsaClient, options?: CallOptions) => Promise<unknown>> = {
-  get: (client, options) => client.get(KEY, options),
-  'get with times': (client, options) => client.get(KEY, { ...options, times: true }),
-  put: (client, options) => client.namespace(KEY).put('k', 'v', options),
-  putMany: (client, options) => client.putMany([[KEY, 'v']], { ...options, ttlMs: 1000 }),
-  increment: (client, options) => client.increment(KEY, 1, options),
-  update: (client, options) => client.update(KEY, () => 'v', options),
-  touch: (client, options) => client.touch(KEY, options),
-  scan: (client, options) => client.scan({ prefix: KEY }, options).toArray(),
-  count: (client, options) => client.count({ prefix: KEY }, options),
-  deleteRange: (client, options) => client.deleteRange({ prefix: KEY }, options),
-  deleteInBatches: (client, options) => client.deleteInBatches({ prefix: KEY }, options),
-  changes: (client, options) => client.changes({ key: KEY }, { ...options, fromRevision: 1 }).toArray(),
-  timesOf: (client, options) => client.timesOf([2], options),
-  lease: (client, options) => client.lease({ ...options, ttlMs: 1000 }),
-  grantLease: (client, options) => client.grantLease({ ...options, ttlMs: 1000 }),
-  renewLease: (client, options) => client.renewLease('1', options),
-  revokeLease: (client, options) => client.revokeLease('1', options),
-  leases: (client, options) => client.leases(options),
-  leaderOf: (client, options) => client.leaderOf(KEY, options),
-  jobs: (client, options) => client.jobs(KEY, options).toArray(),
-  forgetJob: (client, options) => client.forgetJob(KEY, options),
-  members: (client, options) => client.members(options),
-  accessControl: (client, options) => client.accessControl(options),
-}
+/** These wait out an outage, or do not need a leader. */
+const PATIENT = ['connect', 'runOnce', 'mirror', 'lock', 'elect', 'status']
 
 describe('failFast', () => {
   for (const [entranceName, entrance] of Object.entries(ENTRANCES)) {
@@ -117,11 +93,12 @@ describe('failFast', () => {
       begin(scene, OUTAGES['all nodes are paused'])
       for (const client of [fast, usual]) failure(scene, client.get(KEY, { failFast: true, timeoutMs: 8000 }))
       for (const [name, call] of Object.entries(CALLS)) {
+        if (PATIENT.includes(name)) continue
         const calls = [
-          call(fast),
+          call(fast, {}),
           call(usual, { failFast: true }),
           call(fast, { failFast: false }),
-          call(usual),
+          call(usual, {}),
         ]
         const messages = scene.calm.waitFor(Promise.all(calls.map((each) => each.then(String, String))))
         assert.deepEqual(
@@ -158,15 +135,16 @@ describe('failFast', () => {
       const end = begin(scene, OUTAGES['all nodes are paused'])
       failure(scene, client.get(KEY))
       finish!()
+      const shared = { failFast: true, signal: undefined }
       const calls = [
         job,
         released!.release(),
         client.lock(`${KEY}b`),
-        client.lock(`${KEY}c`, () => {}),
+        client.lock(`${KEY}c`, () => {}, shared),
         client.elect(`${KEY}d`),
-        client.runOnce(`${KEY}e`, () => {}),
-        client.watch({ key: KEY }).begun,
-        client.mirror({ prefix: KEY }),
+        client.runOnce(`${KEY}e`, () => {}, shared),
+        client.watch({ key: KEY }, shared).begun,
+        client.mirror({ prefix: KEY }, shared),
         client.connect(),
       ].map((call) => new Outcome<unknown>(call))
       scene.calm.advance(3000)

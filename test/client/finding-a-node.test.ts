@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { outsidePromises } from '../../campaigns/sim/engine/microtasks.ts'
 import { UNTRACKED_PREFIX } from '../../campaigns/sim/workload/operation.ts'
-import { BalsaClient } from '../../src/client/client.ts'
+import type { BalsaClient } from '../../src/client/client.ts'
 import { status } from '../../src/rpc/status.ts'
 import { ENTRANCES, FAULTS, ignore, Scene } from './scene.ts'
 

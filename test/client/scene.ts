@@ -11,8 +11,8 @@ import { helloOf } from '../../src/client/dispatch/node-stream.ts'
 import { callCluster, callRuntime } from '../../src/client/network/cluster-call.ts'
 import type { Connector } from '../../src/client/network/runtime.ts'
 import type { Dial, MessageListener, MessageStream } from '../../src/rpc/message-stream.ts'
-import { status } from '../../src/rpc/status.ts'
 import { exchangeMethod, watchMethod } from '../../src/wire/services.ts'
+import { EMPTY_STATUS } from './support.ts'
 
 const HOST = 'application'
 

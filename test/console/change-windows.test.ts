@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { ChangedKey } from '../../src/console/keys/types.ts'
 import { continueSearch, rowsOf, startSearch } from '../../src/console/ui/keys/change-windows.ts'
 
 /** Searches a history of `[revision, key]` until it has `limit` keys, as a node with pages of 100 would serve it. */
@@ -12,10 +11,7 @@ function search(history: readonly (readonly [number, string])[], until: number, 
     const rest = history.filter(([revision]) => revision >= next.from && revision <= end).slice(next.skip)
     const rows = rest
       .slice(0, 100)
-      .map(
-        ([revision, key]) =>
-          ({ key, firstRevision: revision, lastRevision: revision, count: 1 }) as ChangedKey,
-      )
+      .map(([revision, key]) => ({ key, firstRevision: revision, lastRevision: revision, count: 1 }))
     const position = rest.length > 100 ? { from: next.from, skip: next.skip + 100 } : undefined
     state = continueSearch(state, 2, { rows, next: position })
   }

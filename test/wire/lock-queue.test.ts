@@ -4,7 +4,11 @@ import { findNeighbors } from '../../src/coordination/lock-queue.ts'
 
 /** Searches keys with these create revisions, in this order. Negative numbers are keys that are not places. */
 async function search(token: number, revisions: readonly number[]) {
-  const all = revisions.map((each) => ({ createRevision: Math.abs(each), isPlace: each > 0 }))
+  const all = revisions.map((each) => ({
+    createRevision: Math.abs(each),
+    isPlace: each > 0,
+    value: new Uint8Array(),
+  }))
   let fetched = 0
   const { own, ahead } = await findNeighbors(
     token,

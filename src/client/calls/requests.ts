@@ -289,14 +289,13 @@ export class Requests {
     convert: (entry: KeyEntry) => Item,
   ): PagedScan<Item> {
     const {
-      after: _after,
       limit,
       reverse = false,
       keysOnly = false,
       pageSize,
       [PAGE_SIZER]: sizer,
       ...readOptions
-    } = checkOptions(options, SCAN_OPTIONS) ?? {}
+    } = { ...checkOptions(options, SCAN_OPTIONS), after: undefined }
     const query = {
       ...WHOLE_RANGE,
       ...keyRange(range, this.#limits),

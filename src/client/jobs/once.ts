@@ -1,5 +1,5 @@
 import { BalsaError, InvalidArgumentError, JobNotRecordedError } from '../../common/errors.ts'
-import { checkCount, checkFunction, checkOptions, MAX_TIMEOUT_MS } from '../calls/arguments.ts'
+import { CALL_OPTIONS, checkCount, checkFunction, checkOptions, MAX_TIMEOUT_MS } from '../calls/arguments.ts'
 import { anyOf } from '../calls/abort-signals.ts'
 import { withDeadline } from '../calls/deadline.ts'
 import { lostError, type RunningTasks, unfinishedError } from '../locks/exclusive.ts'
@@ -42,16 +42,15 @@ export interface OnceOptions extends Omit<LockOptions, 'permits' | 'mode'> {
 export type OnceResult<Result> =
   { readonly ran: true; readonly result: Result } | { readonly ran: false; readonly result?: undefined }
 
-const ONCE_OPTIONS = new Set<string>([
+const ONCE_OPTIONS = new Set([
   'rememberMs',
   'lock',
   'details',
   'ttlMs',
   'waitMs',
-  'timeoutMs',
-  'signal',
+  ...CALL_OPTIONS,
   'stopSignal',
-] satisfies (keyof OnceOptions)[])
+])
 
 /** @internal */
 export interface OnceDeps {

@@ -91,13 +91,8 @@ export interface LockOptions {
   readonly stopSignal?: AbortSignal | undefined
 }
 
-const QUEUE_OPTIONS = new Set<string>([
-  'ttlMs',
-  'waitMs',
-  'timeoutMs',
-  'signal',
-  'stopSignal',
-] satisfies (keyof LockOptions)[])
+/** A wait ignores `failFast`, but accepts it, so that callers can reuse their call options. */
+const QUEUE_OPTIONS = new Set(['ttlMs', 'waitMs', ...CALL_OPTIONS, 'stopSignal'])
 
 const LOCK_OPTIONS = new Set([...QUEUE_OPTIONS, 'permits', 'mode'])
 

@@ -40,6 +40,8 @@ export interface WatchOptions {
 
 const OPTIONS = new Set<string>([
   ...(['timeoutMs', 'signal', 'fromRevision', 'previous', 'times'] satisfies (keyof WatchOptions)[]),
+  // Ignored, so that callers can reuse their call options.
+  'failFast',
 ])
 
 /** A node with no changes to report sends a keepalive every two seconds. */
