@@ -58,10 +58,25 @@ export const SLOW = 'npm test -- --slow'
 /** The slow tests for which the gate has no time, by the check that runs them. */
 const SLOWEST_TESTS = {
   'sim-tests': ['test/campaigns/sim/'],
-  procedures: ['test/cluster/procedures/'],
+  procedures: [
+    ...['test/cluster/procedures/', 'test/cluster/removed-installation', 'test/cluster/second-cluster'],
+    ...['test/server/rolling-restart.slow', 'test/standby/recovery.slow'],
+  ],
   'released-data': ['test/recorded/release-'],
-  'slow-clients': ['test/cli/impaired-endpoint', 'test/cli/one-address', 'test/api/revocation'],
-  'slow-load': ['test/requests/long-operations', 'test/server/unexpected-errors', 'test/replica/speed/day'],
+  'slow-clients': [
+    ...['test/cli/impaired-endpoint', 'test/cli/one-address', 'test/api/revocation', 'test/docs/equivalents'],
+    ...['test/cli/keys/wrapped-command', 'test/cli/access/issuers.slow', 'test/client/mistakes'],
+    ...['test/cluster/tls.slow', 'test/requests/tokens/cluster', 'test/api/balsa/access-control.slow'],
+  ],
+  'slow-load': [
+    ...['test/requests/long-operations', 'test/server/unexpected-errors', 'test/replica/speed/day'],
+    ...[
+      'test/replica/speed/own-traffic',
+      'test/rpc/stack-faults',
+      'test/client/bursts',
+      'test/conformance/transport.slow',
+    ],
+  ],
 }
 
 /** @param {keyof typeof SLOWEST_TESTS} name */
@@ -118,7 +133,7 @@ export const CHECKS = [
   check('disk', 'disk-space', 'space that is never reclaimed', campaign('disk-space --seed SEED')),
 
   check('client', 'linters', 'errors of lint in Go, Python and shell', 'node scripts/checks/linters.mjs', { needs: ['go', 'ruff', 'shellcheck'], usesOwnNode: true }),
-  check('client', 'slow-clients', 'commands and calls that a bad address or login stalls', slowTests('slow-clients')),
+  check('client', 'slow-clients', 'bugs in commands, logins and TLS on real clusters', slowTests('slow-clients')),
   check('client', 'browser', 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
   check('client', 'failover', "errors that etcd's client sees when the leader fails", 'npm run --silent bench -- failover --systems balsa --parts faults --faults 12 --parallel 1 --no-latency-check', { needs: ['go'] }),
   check('client', 'grpc-js-library', 'bugs in the library on the oldest and newest grpc-js', `bash .ci/grpc-js-range ${LIBRARY_TESTS.join(' ')}`),

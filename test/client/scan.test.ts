@@ -148,7 +148,7 @@ describe('scans', () => {
     const { client } = await clusterWith([])
     for (const range of [
       { prefix: 'a', key: 'a' },
-      { prefix: 'a', from: 'a' },
+      { key: 'a', from: 'a' },
       { from: 'b', to: 'a' },
       { form: 'a' },
       undefined,

@@ -12,7 +12,8 @@ function search(history: readonly (readonly [number, string])[], until: number, 
     const rows = rest
       .slice(0, 100)
       .map(([revision, key]) => ({ key, firstRevision: revision, lastRevision: revision, count: 1 }))
-    const position = rest.length > 100 ? { from: next.from, skip: next.skip + 100 } : undefined
+    const skip = next.skip + 100
+    const position = rest.length > 100 ? { ...next, skip } : undefined
     state = continueSearch(state, 2, { rows, next: position })
   }
   return { rows: rowsOf(state), calls }

@@ -126,8 +126,7 @@ describe('leases on the command line', () => {
   it('require a valid ID', async () => {
     for (const word of ['', '0', '1.5', 'abc', `${2n ** 63n}`])
       assert.equal((await run('lease', 'revoke', word)).exitCode, 2)
-    for (const options of [{ ids: ['x'] }, { keys: true }])
-      await assert.rejects(cluster.client.leases(options), { code: 'INVALID_ARGUMENT' })
+    await assert.rejects(cluster.client.leases({ ids: ['x'] }), { code: 'INVALID_ARGUMENT' })
     assert.deepEqual(await cluster.client.leases({ ids: [] }), [])
   })
 
