@@ -12,8 +12,7 @@ function search(history: readonly (readonly [number, string])[], until: number, 
     const rows = rest
       .slice(0, 100)
       .map(([revision, key]) => ({ key, firstRevision: revision, lastRevision: revision, count: 1 }))
-    const skip = next.skip + 100
-    const position = rest.length > 100 ? { ...next, skip } : undefined
+    const position = rest.length > 100 ? { ...next, skip: 100 + next.skip } : undefined
     state = continueSearch(state, 2, { rows, next: position })
   }
   return { rows: rowsOf(state), calls }

@@ -1,4 +1,5 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
+import { DEFAULT_TTL_MS } from '../../../src/client/locks/queue.ts'
 import { BalsaError } from '../../../src/common/errors.ts'
 import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
@@ -34,8 +35,11 @@ export class HeavyWriters {
   }
 
   expectLocksKept(): void {
-    // This takes about as long as the rest of a run.
-    if (this.#rng.chance(0.5)) return
+    const { plan, swarm } = this.#world
+    // In some runs, even a lock's renewals go through the log, which in reality only leases of minutes do.
+    if (plan.limits.longLeaseMs <= DEFAULT_TTL_MS) return
+    // The checks of archives and standbys would take too long with so much data.
+    if (swarm!.sites !== undefined) return
     this.#phase.run(
       () => this.#run(),
       (what) => this.#fail(what),
