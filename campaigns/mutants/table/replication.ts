@@ -21,7 +21,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: `Math.ceil((1000 * WINDOW_MS) / tickMs)`,
       },
     ],
-    caughtBy: swarm('bandwidth'),
+    caughtBy: swarm('bandwidth', 'no archive', 'no standby', 'no leases', 'no semaphores'),
   },
   {
     name: 'client-ignores-bandwidth',
@@ -33,7 +33,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: `>= 1000 * this.#window.bytes\n`,
       },
     ],
-    caughtBy: swarm('bandwidth'),
+    caughtBy: swarm('bandwidth', 'no archive', 'no standby', 'no leases', 'no semaphores'),
   },
   {
     name: 'old-term-committed-by-counting',
