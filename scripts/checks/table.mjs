@@ -136,7 +136,7 @@ export const CHECKS = [
   check('client', 'slow-clients', 'bugs in commands, logins and TLS on real clusters', slowTests('slow-clients')),
   check('client', 'browser', 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
   check('client', 'failover', "errors that etcd's client sees when the leader fails", 'npm run --silent bench -- failover --systems balsa --parts faults --faults 12 --parallel 1 --no-latency-check', { needs: ['go'] }),
-  check('client', 'grpc-js-library', 'bugs in the library on the oldest and newest grpc-js', `bash .ci/grpc-js-range ${LIBRARY_TESTS.join(' ')}`),
+  check('client', 'grpc-js-library', 'bugs in the library on the oldest and newest grpc-js', `bash .ci/grpc-js-range ${LIBRARY_TESTS.join(' ')}`, { maySkip: true }),
   check('client', 'interop', 'failures with gRPC in Go, Python and JavaScript', campaign('interop'), { needs: ['go'] }),
   check('client', 'languages', 'bugs in the examples for Python, Go and grpc-js', campaign('languages'), { needs: ['go', 'protoc', 'grpcurl'], timeoutMinutes: 40 }),
   check('client', 'example-effects', 'examples that repeat or lose work after a fault', 'npm test -- test/example-effects --timeout 900'),

@@ -42,7 +42,7 @@ describe('the Cluster page', needs(BROWSER), () => {
       0,
     )
     await page.getByRole('img', { name: /^Writes per second: peak [1-9]/ }).hover()
-    await page.getByText(/^at \d+:/).waitFor()
+    await page.getByText(/^at \d{4}-\d\d-\d\d \d\d:/).waitFor()
     await assertAccessible(page)
 
     leader.start()

@@ -3,15 +3,16 @@ import { describe, it } from 'node:test'
 import { BROWSER, launchBrowser, openConsole } from '../support/browser.ts'
 import { TestCluster } from '../support/cluster.ts'
 import { needs } from '../support/needs.ts'
+import { until } from '../support/until.ts'
 
 describe('the console without a majority', needs(BROWSER), () => {
   it('shows the same banner on every page, and no raw error', async () => {
     await using browser = await launchBrowser()
     await using cluster = await TestCluster.create()
     for (const node of cluster.nodes) node.start()
-    await cluster.until('all nodes to have a leader', () =>
-      cluster.nodes.every(({ log }) => /"leader":"n\d"/.test(log)),
-    )
+    await cluster.client().put('color', 'blue')
+    const readiness = `http://${cluster.node('n1').clientAddress}/readyz`
+    await until('n1 to be ready', async () => (await fetch(readiness)).ok)
     await Promise.all(['n2', 'n3'].map((id) => cluster.node(id).kill()))
     for (const name of ['', 'keys', 'locks', 'jobs', 'clients', 'raft']) {
       await using tab = await openConsole(browser, cluster.node('n1').clientAddress, name, {

@@ -103,6 +103,8 @@ const CLIENT_CALLS: Readonly<Record<string, readonly Call[]>> = {
   watchLeader: [['m/election', CALL]],
   status: [[CALL]],
   leases: [[{ ids: ['1'], keys: true }]],
+  grantLease: [[{ ttlMs: 600_000 }]],
+  renewLease: [['1', CALL]],
   revokeLease: [['1', CALL]],
   members: [[CALL]],
   changeMembers: [[[{ action: 'remove', id: 'm' }], { force: false }]],

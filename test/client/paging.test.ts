@@ -67,6 +67,7 @@ describe('paging with `after`', () => {
     })
 
   it('never leaves the range', async () => {
+    assert.deepEqual(await root.keyTexts({ to: 'z' }, { after: 'zz' }).toArray(), [])
     const pages = [
       ['', false, KEYS],
       ['0', false, KEYS],

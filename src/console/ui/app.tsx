@@ -76,7 +76,7 @@ export function App() {
           <ErrorNotice error={error} />
         )}
         {session?.hasLeader === false && error === undefined && (
-          <p class="notice bad app-outage" role="status">
+          <p class="notice bad" role="status">
             <strong>{session.node} has no leader.</strong> Until a majority of the nodes can reach each other,
             nothing can be changed, and this page may be out of date.
           </p>

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { createRequire } from 'node:module'
 import { after, before, describe, it } from 'node:test'
 import { BalsaClient, InvalidArgumentError } from '../../../src/index.ts'
 import type { ErrorDetail } from '../../../src/wire/errors/error-detail.ts'
@@ -7,10 +8,16 @@ import { loadProtos } from '../../../src/wire/proto.ts'
 import { readResultSize } from '../../../src/wire/keys/reads.ts'
 import { callUnary } from '../../cluster/support/unary.ts'
 import { startLiveNode, type Settings } from '../../support/live-cluster.ts'
+import { needs } from '../../support/needs.ts'
 import { PlainClient } from '../../requests/support/plain-client.ts'
 
 const KiB = 1024
 const MiB = 1024 * KiB
+const { version } = createRequire(import.meta.url)('@grpc/grpc-js/package.json') as { version: string }
+const LARGE_MESSAGES = needs({
+  what: 'grpc-js 1.14.1 or newer, to send more than 10 MB',
+  isMet: version !== '1.14.0',
+})
 const HELLO = { hello: { protocolMin: 1, protocolMax: 1 } }
 
 /** A response as seen by a client generated from the .proto file. */
@@ -67,23 +74,27 @@ describe('a request above a node’s limits', () => {
     assert.equal((await Promise.all(others)).length, 50)
   })
 
-  it('is refused individually on an Exchange stream, up to 16 MiB, and the stream continues', async () => {
-    const put = { key: Buffer.from('k'), value: Buffer.alloc(15 * MiB) }
-    const key = Buffer.alloc(4 * KiB, 'k')
-    const responses = await exchange(node.clientAddress, [
-      { requests: [{ id: 1, command: { put } }] },
-      { requests: [{ id: 2, read: { keys: Array(17).fill(key) } }] },
-      { requests: [{ id: 3, read: { keys: [Buffer.from('k')] } }] },
-    ])
-    for (const id of [1, 2]) {
-      const { code, message, notExecuted } = responses.get(id)!.error!
-      assert.deepEqual([code, notExecuted], ['INVALID_ARGUMENT', true])
-      assert.match(message, /the request has \d+ bytes, at most 65536/)
-    }
-    assert.equal(String(responses.get(3)!.read!.entries[0]!.entry.value), 'v')
-  })
+  it(
+    'is refused individually on an Exchange stream, up to 16 MiB, and the stream continues',
+    LARGE_MESSAGES,
+    async () => {
+      const put = { key: Buffer.from('k'), value: Buffer.alloc(15 * MiB) }
+      const key = Buffer.alloc(4 * KiB, 'k')
+      const responses = await exchange(node.clientAddress, [
+        { requests: [{ id: 1, command: { put } }] },
+        { requests: [{ id: 2, read: { keys: Array(17).fill(key) } }] },
+        { requests: [{ id: 3, read: { keys: [Buffer.from('k')] } }] },
+      ])
+      for (const id of [1, 2]) {
+        const { code, message, notExecuted } = responses.get(id)!.error!
+        assert.deepEqual([code, notExecuted], ['INVALID_ARGUMENT', true])
+        assert.match(message, /the request has \d+ bytes, at most 65536/)
+      }
+      assert.equal(String(responses.get(3)!.read!.entries[0]!.entry.value), 'v')
+    },
+  )
 
-  it('is definitively refused as a unary call, however large it is', async () => {
+  it('is definitively refused as a unary call, however large it is', LARGE_MESSAGES, async () => {
     for (const bytes of [100 * KiB, 2 * MiB, 17 * MiB]) {
       const put = { key: Buffer.from('k'), value: Buffer.alloc(bytes) }
       const answer = await callUnary(node.clientAddress, 'Put', put)

@@ -118,6 +118,18 @@ describe('balsa du and balsa lock ls', () => {
     assert.match(errors, /some waiters are not listed/)
   })
 
+  it('lock --mode shared runs beside a reader, and lock ls shows the modes', async () => {
+    await using _reader = await cluster.client.lock('book', { mode: 'shared' })
+    const tryLock = async (...flags: string[]) =>
+      (await run('lock', 'book', ...flags, '--wait', '0s', '--', process.execPath, '-e', '')).exitCode
+    const { text } = await run('lock', 'ls', '--prefix', 'book')
+    assert.match(text, /^name +state +mode .*\nbook +holder +shared [^:]*\n$/)
+    assert.match((await run('lock', 'ls', '--prefix', 'book', '--json')).text, /"mode": ?"shared"/)
+    assert.equal(await tryLock('--mode', 'shared'), 0)
+    assert.equal(await tryLock(), 75)
+    assert.equal(await tryLock('--mode', 'shared', '--permits', '2'), 2)
+  })
+
   it('LOCKED says that a semaphore has several holders', async () => {
     await using _first = await cluster.client.lock('pair', { permits: 2 })
     await using _second = await cluster.client.lock('pair', { permits: 2 })
