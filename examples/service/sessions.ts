@@ -55,7 +55,7 @@ export class SessionStore extends session.Store {
 
   async #save(id: string, data: SessionData): Promise<void> {
     await this.#renew(data)
-    data.leaseId ??= (await this.#client.grantLease({ ttlMs: this.#idleMs })).id
+    data.leaseId ??= (await this.#client.lease({ ttlMs: this.#idleMs, autoRenew: false })).id
     const index = data.user === undefined ? {} : { [indexOf(data.user) + id]: '' }
     try {
       await this.#client.putMany({ [`id/${id}`]: { json: data }, ...index }, { leaseId: data.leaseId })
@@ -66,7 +66,7 @@ export class SessionStore extends session.Store {
   }
 
   async #renew({ leaseId }: SessionData): Promise<void> {
-    if (leaseId !== undefined) await this.#client.renewLease(leaseId)
+    if (leaseId !== undefined) await this.#client.leases({ ids: [leaseId], renew: true })
   }
 
   async #revoke(leaseId: string | undefined): Promise<void> {

@@ -12,12 +12,13 @@ describe('a granted lease', () => {
       const calm = new CalmCluster(1, 3)
       calm.advance(5000)
       const [first, second] = [calm.client('first'), calm.client('second')]
-      const { id } = calm.waitFor(first.grantLease({ ttlMs: 3000 }))
+      const { id } = calm.waitFor(first.lease({ ttlMs: 3000, autoRenew: false }))
       calm.waitFor(first.putMany({ [`${PREFIX}a`]: '', [`${PREFIX}b`]: '' }, { leaseId: id }))
       calm.waitFor(first.close())
+      const renew = () => calm.waitFor(second.leases({ ids: [id], renew: true })).length
       for (let i = 0; i < 3; i++) {
         calm.advance(2000)
-        assert.deepEqual(calm.waitFor(second.renewLease(id)), { renewed: true })
+        assert.equal(renew(), 1)
       }
       const listed = calm.waitFor(second.leases({ keys: true }))
       assert.deepEqual(
@@ -26,6 +27,9 @@ describe('a granted lease', () => {
       )
       calm.advance(4000)
       assert.equal(calm.waitFor(second.count({ prefix: PREFIX })), 0)
-      assert.deepEqual(calm.waitFor(second.renewLease(id)), { renewed: false })
+      assert.equal(renew(), 0)
+      const revoked = calm.waitFor(second.lease({ ttlMs: 60_000, autoRenew: false }))
+      calm.waitFor(revoked.revoke())
+      assert.deepEqual([revoked.signal.aborted, calm.waitFor(second.leases())], [true, []])
     }))
 })

@@ -157,7 +157,7 @@ export const REPLICATION: readonly Mutant[] = [
       {
         file: 'src/raft/leader.ts',
         find: `      if (!progress.rejected(reply.matchIndex, hint)) return\n`,
-        replace: `      progress.matched(hint, log.firstIndex)\n`,
+        replace: `      progress.matched(hint, log.firstIndex, this.#ticks)\n`,
       },
     ],
     caughtBy: model(3),

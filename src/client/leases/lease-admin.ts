@@ -1,18 +1,9 @@
 import { InvalidArgumentError } from '../../common/errors.ts'
 import { type LeasePage, leasePages, type LeaseQuery, type LeaseStatus } from '../../wire/keys/leases.ts'
 import { MAX_REQUEST_ITEMS } from '../../wire/keys/reads.ts'
-import {
-  CALL_OPTIONS,
-  type CallOptions,
-  checkCount,
-  checkObject,
-  checkOptions,
-  checkTimeout,
-  leaseOf,
-} from '../calls/arguments.ts'
+import { CALL_OPTIONS, type CallOptions, checkOptions, checkTimeout, leaseOf } from '../calls/arguments.ts'
 import { promiseOf } from '../calls/promise.ts'
 import type { Requests } from '../calls/requests.ts'
-import type { LeaseTerms } from './leases.ts'
 
 /** Information about any client's lease, as seen by the leader. */
 export interface LeaseInfo {
@@ -30,12 +21,14 @@ export interface LeasesOptions extends CallOptions {
   readonly ids?: readonly string[] | undefined
   /** Include each lease's keys. Requires read permission for those keys. */
   readonly keys?: boolean | undefined
+  /** Restart the time to live of the leases in `ids`. Requires write permission for their keys. */
+  readonly renew?: boolean | undefined
 }
 
-const LEASES_OPTIONS = new Set(['ids', 'keys', ...CALL_OPTIONS])
+const LEASES_OPTIONS = new Set(['ids', 'keys', 'renew', ...CALL_OPTIONS])
 
 /**
- * Looks up leases without renewing them. The full list is read in pages, and the timeout applies to each page.
+ * Looks up leases, and optionally renews them. The full list is read in pages, and the timeout applies to each page.
  * @internal
  */
 export function findLeases(
@@ -82,37 +75,6 @@ export function findLeases(
   })
 }
 
-/** A lease that no client renews by itself. */
-export interface GrantedLease {
-  /** The id to pass as `leaseId`, and to `renewLease` and `revokeLease`. */
-  readonly id: string
-  readonly ttlMs: number
-}
-
-/** @internal See `BalsaClient.grantLease`. */
-export function grantLease(requests: Requests, terms: LeaseTerms & CallOptions): Promise<GrantedLease> {
-  return promiseOf('grantLease', undefined, (resolve, reject) => {
-    const { ttlMs, ...options } = checkObject(terms)
-    const operation = { type: 'grantLease', lease: 0n, ttlMs: checkCount('ttlMs', ttlMs) } as const
-    requests.write(operation, options, ({ lease }) => resolve({ id: `${lease}`, ttlMs }), reject)
-  })
-}
-
-/** @internal See `BalsaClient.renewLease`. */
-export function renewLease(
-  requests: Requests,
-  id: string,
-  options: CallOptions | undefined,
-): Promise<{ renewed: boolean }> {
-  return promiseOf('renewLease', id, (resolve, reject) => {
-    const timeoutMs = checkTimeout(checkOptions(options, CALL_OPTIONS)?.timeoutMs ?? requests.timeoutMs)
-    // With etcd's rules, a user who can only read the keys cannot keep them alive.
-    const query = { leases: [parseLeaseId(id)], renew: true, keys: false, etcdRules: true }
-    const complete = ([lease]: readonly LeaseStatus[]): void => resolve({ renewed: Boolean(lease?.ttlMs) })
-    requests.queryLeases(query, timeoutMs, complete, reject, options)
-  })
-}
-
 /**
  * Revokes a lease, regardless of which client holds it.
  * @internal
@@ -133,10 +95,13 @@ export function revokeLease(
   })
 }
 
-function queryOf({ ids, keys = false }: LeasesOptions): LeaseQuery {
+function queryOf({ ids, keys = false, renew = false }: LeasesOptions): LeaseQuery {
+  if (typeof renew !== 'boolean') throw new InvalidArgumentError('renew must be true or false')
+  if (renew && ids === undefined) throw new InvalidArgumentError('the renew option requires ids')
   if (ids !== undefined && (!Array.isArray(ids) || ids.length > MAX_REQUEST_ITEMS))
     throw new InvalidArgumentError(`ids must be an array of at most ${MAX_REQUEST_ITEMS} lease ids`)
-  return { leases: ids?.map(parseLeaseId) ?? [], keys, renew: false }
+  // With etcd's rules, a user who can only read the keys cannot keep them alive.
+  return { leases: ids?.map(parseLeaseId) ?? [], keys, renew, ...(renew && { etcdRules: true }) }
 }
 
 function parseLeaseId(leaseId: string): bigint {

@@ -1,8 +1,9 @@
 import type { Clock, Timer } from '../../common/clock.ts'
-import { AbortedError, type BalsaError, TimeoutError } from '../../common/errors.ts'
+import { AbortedError, type BalsaError, InvalidArgumentError, TimeoutError } from '../../common/errors.ts'
 import { type LeaseOwner, type LeaseStatus, LONG_LEASE_MS } from '../../wire/keys/leases.ts'
 import { MAX_REQUEST_ITEMS } from '../../wire/keys/reads.ts'
 import { type CallOptions, checkCount, checkObject } from '../calls/arguments.ts'
+import { revokeLease } from './lease-admin.ts'
 import { currentMoment, maxElapsedMs, type Moment, suspendedMs } from './moment.ts'
 import { promiseOf } from '../calls/promise.ts'
 import type { Dispatcher } from '../dispatch/dispatcher.ts'
@@ -18,8 +19,17 @@ export interface LeaseTerms {
   readonly ttlMs: number
 }
 
+/** The options of `BalsaClient.lease`. */
+export interface GrantOptions extends LeaseTerms, CallOptions {
+  /**
+   * False only grants the lease. It then outlives this client, any process can renew it with `leases({ ids, renew: true })`,
+   * and its `signal` is aborted only by its own `revoke`. Default: true.
+   */
+  readonly autoRenew?: boolean | undefined
+}
+
 /**
- * A lease, which the client renews automatically until it is revoked or the client is closed. When the lease ends,
+ * A lease, which by default the client renews until it is revoked or the client is closed. When the lease ends,
  * the keys attached to it are deleted, so their presence shows that the holder is alive.
  */
 export class Lease {
@@ -142,14 +152,15 @@ export class LeaseHolder {
     })
   }
 
-  /** Grants a lease and keeps it alive. */
-  grant(terms: LeaseTerms & CallOptions): Promise<Lease> {
+  /** See `BalsaClient.lease`. */
+  grant(terms: GrantOptions): Promise<Lease> {
     return promiseOf('lease', undefined, (resolve, reject) => {
-      const { ttlMs, ...options } = checkObject(terms)
+      const { ttlMs, autoRenew = true, ...options } = checkObject(terms)
+      if (typeof autoRenew !== 'boolean') throw new InvalidArgumentError('autoRenew must be true or false')
       let sentAt = currentMoment(this.#clock)
       const operation = { type: 'grantLease', lease: 0n, ttlMs: checkCount('ttlMs', ttlMs) } as const
       const complete = ({ lease = 0n }: { readonly lease?: bigint | undefined }): void =>
-        resolve(this.#hold(heldLease(lease, ttlMs, sentAt)))
+        resolve(autoRenew ? this.#hold(heldLease(lease, ttlMs, sentAt)) : this.#unheld(lease, ttlMs))
       this.#requests.write(operation, options, complete, reject, () => (sentAt = currentMoment(this.#clock)))
     })
   }
@@ -220,6 +231,14 @@ export class LeaseHolder {
     this.#held.add(held)
     this.#wakeAt(held.renewAt)
     return new Lease(id, ttlMs, ended.signal, () => this.#revoke(held, `lease ${id} was revoked`))
+  }
+
+  #unheld(id: bigint, ttlMs: number): Lease {
+    const ended = new AbortController()
+    return new Lease(id, ttlMs, ended.signal, async () => {
+      ended.abort(new AbortedError(`lease ${id} was revoked`))
+      await revokeLease(this.#requests, `${id}`, undefined)
+    })
   }
 
   #revoke(held: HeldLease, message: string): Promise<void> {
