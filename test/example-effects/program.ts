@@ -11,7 +11,17 @@ import type { Example } from './extract.ts'
 
 export const ROOT = join(import.meta.dirname, '../..')
 
-const PACKAGES = ['@nestjs', '@opentelemetry', 'etcd3', 'keyv', 'node-cron', 'pino']
+const PACKAGES = [
+  'express',
+  'express-rate-limit',
+  'express-session',
+  '@nestjs',
+  '@opentelemetry',
+  'etcd3',
+  'keyv',
+  'node-cron',
+  'pino',
+]
 
 /** Replaces the program after `--`. Like many, it exits with 0 when it is told to stop. */
 const SCRIPT = `sh -c 'trap "exit 0" TERM; echo working; read line; echo effect'`
