@@ -148,6 +148,7 @@ const CALLS: readonly (readonly [line: string, calls: RegExp])[] = [
   ['put a 1 --fast', /"fast":true/],
   ['delete --all --batches', /deleteInBatches/],
   ['lock a --ttl 7s --wait 0s --permits 3 -- true', /^(?=.*"ttlMs":7000)(?=.*"waitMs":0)(?=.*"permits":3)/],
+  ['lock a --mode shared -- true', /"mode":"shared"/],
   ['once a --ttl 7s --wait 0s --remember 9s -- true', /^(?=.*"ttlMs":7000)(?=.*"waitMs":0)(?=.*:9000)/],
   ['elect a --ttl 7s --wait 0s --value me', /^(?=.*"ttlMs":7000)(?=.*"waitMs":0)(?=.*"me")/],
   ['members add n1 --peer-address n1:8001 --force', /"force":true/],
