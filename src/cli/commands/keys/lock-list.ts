@@ -109,7 +109,7 @@ function jsonLock({ name, mode, permits, holders, waiters, waiterCount }: HeldLo
       leftMs,
       value: Buffer.from(value).toString(),
       valueBytes,
-      mode: modeOf(contender),
+      ...(modeOf(contender) === 'shared' && { mode: 'shared' }),
     }
   })
   const owner = holders[0]?.owner
@@ -117,7 +117,7 @@ function jsonLock({ name, mode, permits, holders, waiters, waiterCount }: HeldLo
   return {
     ...jsonKey(name, 'utf8'),
     kind,
-    mode,
+    ...(mode === 'shared' && { mode }),
     permits,
     holder: contenders[0],
     holders: contenders.slice(0, holders.length),
