@@ -15,7 +15,7 @@ const FIRST_SHARED_SPAN = 1000
 
 export type LockMode = 'exclusive' | 'shared'
 
-/** What a waiter asks for. */
+/** The mode and the number of permits that a waiter requests. */
 export interface Claim {
   readonly permits: number
   readonly mode?: LockMode | undefined
