@@ -14,7 +14,7 @@ import type { Dial, MessageListener, MessageStream } from '../../src/rpc/message
 import { exchangeMethod, watchMethod } from '../../src/wire/services.ts'
 import { EMPTY_STATUS } from './support.ts'
 
-const HOST = 'application'
+export const HOST = 'application'
 
 const SETTINGS = {
   latencyMs: 1,

@@ -76,6 +76,19 @@ export const ADDRESSES: readonly Mutant[] = [
     caughtBy: tests('client/one-address'),
   },
   {
+    name: 'overtaken-attempt-closed',
+    mistake: "A stale node's quick response ends the attempts that have reached a busy leader",
+    edits: [
+      {
+        file: 'src/client/search/search.ts',
+        find: 'this.#settle(event.attempt)\n        return []',
+        replace:
+          'return this.#pending.filter((it) => it === event.attempt || this.#overtaken.has(it)).filter((it) => (this.#settle(it), it !== event.attempt))',
+      },
+    ],
+    caughtBy: tests('client/finding-a-node'),
+  },
+  {
     name: 'watch-waits-for-dropped-address',
     mistake: 'A watch waits for each advertised address, although only the load balancer has ever worked',
     edits: [

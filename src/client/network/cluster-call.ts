@@ -219,7 +219,7 @@ class RunningCall<Response> implements SearchOwner {
     const { isWrite, prefers = isWrite ? isLeader : isCurrent, verify } = this.#call
     const { endpoint, startedAt } = attempt
     const now = (candidate.probedAt = this.#runtime.clock.now())
-    const overtaken = this.#driver.notify({ type: hello instanceof Error ? 'failed' : 'responded', attempt })
+    this.#driver.notify({ type: hello instanceof Error ? 'failed' : 'responded', attempt })
     if (candidate.stage === 'spent') return
     if (hello === undefined) return void Object.assign(candidate, { stage: 'ready', rank: Rank.Preferred })
     const objection = verify?.(endpoint, hello) ?? this.#riskOfWrite(endpoint, hello)
@@ -228,7 +228,7 @@ class RunningCall<Response> implements SearchOwner {
     if (hello instanceof Error) candidate.rank = Rank.NoHello
     else {
       this.#topology.observeHello(endpoint, hello, now, now - startedAt)
-      candidate.hasOvertaken ||= overtaken.length > 0
+      candidate.hasOvertaken ||= this.#driver.search.hasOvertaken(endpoint)
       candidate.rank = prefers(hello) ? Rank.Preferred : isCurrent(hello) ? Rank.Current : Rank.NotCurrent
     }
     // A load balancer that has picked a worse node than for an earlier request may do better next time.

@@ -13,7 +13,7 @@ export interface SearchOwner extends Goal {
 
 /** Runs a search: opens and closes its attempts, and keeps its only timer. */
 export class SearchDriver {
-  readonly search: Pick<Search, 'errors' | 'pending' | 'state'>
+  readonly search: Pick<Search, 'errors' | 'hasOvertaken' | 'pending' | 'state'>
   readonly #search: Search
   readonly #clock: Clock
   readonly #owner: SearchOwner
@@ -27,12 +27,10 @@ export class SearchDriver {
     this.#owner = owner
   }
 
-  /** Reports an event, and returns the attempts that it has closed. Call `step` once the goal is up to date. */
-  notify(event: SearchEvent): readonly Attempt[] {
-    const closed = this.#search.handle(event, this.#clock.now())
-    for (const attempt of closed) this.#closers.get(attempt)!()
+  /** Reports an event. Call `step` once the goal is up to date. */
+  notify(event: SearchEvent): void {
+    for (const attempt of this.#search.handle(event, this.#clock.now())) this.#closers.get(attempt)!()
     if (event.type === 'cancel') this.#sleep(Infinity)
-    return closed
   }
 
   /** Does what is due. */

@@ -65,6 +65,8 @@ export class Search {
   #pending: readonly Attempt[] = []
   /** The pending attempts that are repeated if they stay silent. Each is the latest at its target. */
   readonly #toRepeat = new Set<Attempt>()
+  /** These have reached a slower node than a later attempt at the same target. It may be impaired, or the busy leader. */
+  readonly #overtaken = new WeakSet<Attempt>()
 
   constructor(topology: Topology, goal: Goal) {
     this.errors = new LastErrors(topology)
@@ -81,18 +83,20 @@ export class Search {
     return this.#pending
   }
 
+  /** True if a pending attempt has been overtaken, which shows that this address leads to several nodes. */
+  hasOvertaken(endpoint: string): boolean {
+    return this.#pending.some((attempt) => attempt.endpoint === endpoint && this.#overtaken.has(attempt))
+  }
+
   /** Returns the attempts to close. */
   handle(event: SearchEvent, now: number): readonly Attempt[] {
     switch (event.type) {
-      case 'responded': {
+      case 'responded':
         this.errors.clear()
-        // Earlier attempts at the same target have reached impaired nodes, and must not hold up further ones.
-        const overtaken = this.#attemptsAt(event.attempt).filter(
-          (it) => it.startedAt < event.attempt.startedAt,
-        )
-        for (const attempt of [...overtaken, event.attempt]) this.#settle(attempt)
-        return overtaken
-      }
+        for (const other of this.#attemptsAt(event.attempt))
+          if (other.startedAt < event.attempt.startedAt) this.#overtaken.add(other)
+        this.#settle(event.attempt)
+        return []
       case 'failed':
         this.errors.add(event.attempt.endpoint, event.error, now)
         if (this.#settle(event.attempt) && this.#pausesBeforeNextTarget)
@@ -189,7 +193,7 @@ export class Search {
 
   /** Returns true if the search was waiting for this attempt. */
   #settle(attempt: Attempt): boolean {
-    for (const other of this.#attemptsAt(attempt)) this.#toRepeat.delete(other)
+    for (const other of this.#toRepeat) if (isSame(other, attempt)) this.#toRepeat.delete(other)
     this.#pending = this.#pending.filter((other) => other !== attempt)
     if (this.#state.name !== 'waiting' || this.#state.attempt !== attempt) return false
     this.#state = { name: 'dialing' }
@@ -216,8 +220,9 @@ export class Search {
     return this.#goal.headStartMs?.(endpoint) ?? HEAD_START_MS
   }
 
+  /** Leaves out those that were overtaken, which must not hold up further ones. */
   #attemptsAt(target: Target): Attempt[] {
-    return this.#pending.filter((attempt) => isSame(attempt, target))
+    return this.#pending.filter((attempt) => isSame(attempt, target) && !this.#overtaken.has(attempt))
   }
 }
 
