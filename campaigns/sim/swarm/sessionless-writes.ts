@@ -17,6 +17,7 @@ import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import { etcdLeaseGrant, forBalsa, forEtcd, kvWrite, type Translation } from '../workload/unary-apis.ts'
 import type { WorldView } from '../world-view.ts'
 import { NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
+import type { StalenessState } from '../../../src/replica/lifecycle/staleness.ts'
 
 const KEY = `${UNTRACKED_PREFIX}once`
 const COUNTER = Buffer.from(`${UNTRACKED_PREFIX}once counted`)
@@ -130,9 +131,12 @@ export class SessionlessWrites {
     // A node that catches up may be removed or stale so briefly that it has recovered when its refusal arrives.
     let mayRefuse = needsLeader
     const { events, servingGuard } = node.replica ?? {}
+    // On a narrow link, a few large entries can put a survivor seconds behind the majority.
+    const isNarrow = world.plan.swarm!.features.has('bandwidth')
+    const mayBe = (state: StalenessState): boolean => !isSurvivor || (isNarrow && state === 'behind')
     const subscriptions = [
       events?.applied.observe(() => void (mayRefuse ||= servingGuard?.refusal !== undefined)),
-      events?.stale.observe((state) => void (mayRefuse ||= state !== 'current' && !isSurvivor)),
+      events?.stale.observe((state) => void (mayRefuse ||= state !== 'current' && mayBe(state))),
     ]
     let isOver = false
     const end = (): void => {
