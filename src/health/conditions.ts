@@ -65,7 +65,7 @@ const ROWS = {
     text: ({ entries, isRecovering }) =>
       isRecovering
         ? 'catching up: it has fallen behind repeatedly, and must keep up for a while'
-        : `catching up: ${entries} log entries behind the leader`,
+        : `catching up: ${entries > 0 ? `${entries} log entries behind the leader` : "waiting for the leader's commit index"}`,
     effect: 'The node is not ready, and is not chosen as the leader.',
   },
   stalled: {

@@ -126,7 +126,9 @@ export class Readiness {
     notes.isBehind = !isCaughtUp || stall !== undefined || staleness.isDiskSlow
     if (staleness.state === 'recovering') return { kind: 'behind', entries, isRecovering: true }
     if (stall !== undefined || isCaughtUp) return stall
-    return entries > 0 ? { kind: 'behind', entries } : { kind: 'no commit index' }
+    // A stale node refuses requests, so its status must say why.
+    const isBehind = entries > 0 || staleness.state === 'behind'
+    return isBehind ? { kind: 'behind', entries: Math.max(0, entries) } : { kind: 'no commit index' }
   }
 
   #missingVote(): NotReady | undefined {
