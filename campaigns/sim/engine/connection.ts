@@ -69,6 +69,12 @@ export class Connection {
     return this.far
   }
 
+  /** Without a handshake, what the dialer has sent never leaves its machine. */
+  refuse(): void {
+    this.isRefused = true
+    this.network.uplink(this.near.host).cancel(this.near.unsentBytes)
+  }
+
   other(end: End): End | undefined {
     return end === this.near ? this.far : this.near
   }

@@ -143,12 +143,12 @@ export class Network {
     const listener = this.#listeners.get(address + connection.path)
     const { near, farHost } = connection
     if (!this.isReachable(near.host, farHost) || (listener === undefined && this.rng.chance(0.3))) {
-      connection.isRefused = true
+      connection.refuse()
       this.events.after(CONNECT_TIMEOUT_MS * this.rng.between(0.5, 1.5), () =>
         connection.break(`${address} is unreachable`),
       )
     } else if (listener === undefined || !listener.process.alive) {
-      connection.isRefused = true
+      connection.refuse()
       connection.break(`${address} refused the connection`)
     } else {
       const far = connection.established(listener.process)

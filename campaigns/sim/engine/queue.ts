@@ -14,4 +14,10 @@ export class Queue {
     this.#freeAt = Math.max(now, this.#freeAt) + bytes / this.bytesPerMs
     return Math.min(this.#freeAt - now, bytes <= SMALL_BYTES ? this.maxWaitMs : Infinity)
   }
+
+  /** Takes back bytes that were added, so that later ones do not wait for them. */
+  cancel(bytes: number): void {
+    this.totalBytes -= bytes
+    this.#freeAt -= bytes / this.bytesPerMs
+  }
 }
