@@ -4,6 +4,7 @@ import { describe, it } from 'node:test'
 import { outsidePromises } from '../../campaigns/sim/engine/microtasks.ts'
 import { UNTRACKED_PREFIX } from '../../campaigns/sim/workload/operation.ts'
 import type { BalsaClient } from '../../src/client/client.ts'
+import { HEAD_START_MS, RACE_AFTER_MS } from '../../src/client/search/timing.ts'
 import { status } from '../../src/rpc/status.ts'
 import { PROGRESS_MS } from '../../src/watch/watches.ts'
 import { ENTRANCES, FAULTS, HOST, ignore, Scene } from './scene.ts'
@@ -83,7 +84,7 @@ const ALLOWANCES = {
   running: { mean: 60, median: 20, p90: 60, max: 1000 },
   /** Each call may meet it once. */
   new: { mean: 300, median: 300, p90: 300, max: 300 },
-  /** Each connection meets it with a probability of a third. */
+  /** Every third connection meets it. */
   balanced: { mean: 450, median: 600, p90: 1300, max: 2100 },
 } satisfies Record<string, Figures>
 
@@ -173,6 +174,21 @@ describe('finding a node', () => {
           assert.ok(max <= usualMs + ALLOWANCES.balanced.max, `${kind} took ${max.toFixed()} ms`)
         }
       }))
+
+  it('dials a load balancer again promptly, although it picks a paused node seven times in a row', () =>
+    outsidePromises(() => {
+      const scene = new Scene(ENTRANCES['a load balancer']!, {})
+      scene.world.node(scene.victim).pause()
+      const calls = [
+        [HEAD_START_MS, CALLS_OF_NEW_CLIENT["new client's put"]!],
+        [RACE_AFTER_MS, CALLS_OF_NEW_CLIENT["operator's read"]!],
+      ] as const
+      for (const [missMs, prepare] of calls) {
+        scene.picks.splice(0, Infinity, ...Array<string>(7).fill(scene.victim), scene.world.leader!)
+        const [ms] = scene.time(prepare(scene), 1)
+        assert.ok(ms! <= 8 * missMs, `${ms} ms`)
+      }
+    }))
 
   it('sends each watch only once over a slow link', () =>
     outsidePromises(() => {

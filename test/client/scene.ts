@@ -34,7 +34,7 @@ export interface Entrance {
   /** The impaired node comes first. */
   endpoints(ids: readonly string[]): string[]
   /** The node that a connection reaches. Undefined if its packets are dropped. */
-  route(host: string, running: readonly string[], rng: Rng): string | undefined
+  route(host: string, pickNode: () => string | undefined): string | undefined
 }
 
 export const ENTRANCES: Record<string, Entrance> = {
@@ -43,8 +43,7 @@ export const ENTRANCES: Record<string, Entrance> = {
   tunnels: { endpoints: (ids) => ids.map((id) => `to-${id}`), route: (host) => /^to-(.*)/.exec(host)?.[1] },
   'a load balancer': {
     endpoints: () => ['front'],
-    // It skips a node that refuses its connection.
-    route: (host, running, rng) => (host === 'front' ? rng.pick(running) : undefined),
+    route: (host, pickNode) => (host === 'front' ? pickNode() : undefined),
   },
 }
 
@@ -94,10 +93,12 @@ export class Scene {
   readonly connector: Connector
   /** The watch streams, and the nodes that they have reached. */
   readonly watches: { id: string | undefined; listener: MessageListener; stream: MessageStream }[] = []
+  /** The nodes that the load balancer picks next. */
+  readonly picks: string[] = []
   #reached: string | undefined
 
   constructor(entrance: Entrance, { addedMs = 0, ofLeader = false }: Partial<Fault>) {
-    const { calm, process, rng, world } = this
+    const { calm, process, world } = this
     const { ids, network } = world
     calm.advance(5000)
     this.victim = ids.find((id) => (id === world.leader) === ofLeader)!
@@ -105,8 +106,7 @@ export class Scene {
     this.endpoints = entrance.endpoints([this.victim, ...others]).map(clientAddress)
     for (const id of ids) network.link(HOST, id).addedMs = network.link(id, HOST).addedMs = addedMs
     const dial: Dial = (address, ...rest) => {
-      const running = ids.filter((id) => world.node(id).up)
-      const id = (this.#reached = entrance.route(address.split(':')[0]!, running, rng))
+      const id = (this.#reached = entrance.route(address.split(':')[0]!, () => this.#pickNode()))
       return id === undefined ? DROPPED : network.dialer(process, 60_000)(clientAddress(id), ...rest)
     }
     const connect: Connector['connect'] = (endpoint, listener) =>
@@ -153,5 +153,15 @@ export class Scene {
       return this.calm.waitFor(call().then(() => this.world.events.now - startedAt))
     })
     return durations.sort((a, b) => a - b)
+  }
+
+  /**
+   * Picks each node in turn, in a new order every round, and skips those that refuse connections. With independent
+   * random picks, no bound on the time of a call would hold for every seed.
+   */
+  #pickNode(): string | undefined {
+    const isUp = (id: string): boolean => this.world.node(id).up
+    if (!this.picks.some(isUp)) this.picks.push(...this.rng.shuffled(this.world.ids))
+    return this.picks.splice(0, this.picks.findIndex(isUp) + 1).at(-1)
   }
 }

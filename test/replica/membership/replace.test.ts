@@ -114,6 +114,8 @@ describe('replacing a member', () => {
         cluster.replica('n3').events.promotable.subscribe(() => reports++)
         operator.insist('replace')
         operator.until('n3 has caught up', () => reports > 0, 500)
+        // The node's request would arrive after its acknowledgment of the entry.
+        cluster.advance(10)
         assert.equal(operator.request('voter'), 'ok')
         assert.equal(reports, 1)
       },
