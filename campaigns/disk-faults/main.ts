@@ -31,6 +31,7 @@ const RUNS: Readonly<Record<Phase, (step: Step, error: InjectedError) => Promise
   'first start': failsAlone,
   'start after kill -9': failsAlone,
   writes: failsInCluster,
+  rotation: failsWhileRotating,
   snapshot: failsInCluster,
   'clean stop': failsAlone,
 })
@@ -124,6 +125,20 @@ async function failsAlone(step: Step, error: InjectedError): Promise<void> {
   node.start()
   writer ??= new Writer(client, { prefix: 'a', inFlight: 4 })
   await writer.more(20)
+  await writer.stop()
+  await writer.verify(client)
+}
+
+/** A single node with small segments, which are trimmed early. */
+async function failsWhileRotating(step: Step, error: InjectedError): Promise<void> {
+  const flags = { ...SHORT_LOG, '--memory': '256MiB' }
+  await using cluster = await TestCluster.create({ nodes: 1, electionMs: 300, flags })
+  const [node] = cluster.nodes as [TestNode]
+  const client = cluster.client({ timeoutMs: 60_000 })
+  const writer = new Writer(client, { prefix: 'a', inFlight: 4, pauseMs: 5, valueBytes: 32 * 1024 })
+  await withFault(node, step, error, async () => {})
+  node.start()
+  await writer.more(150)
   await writer.stop()
   await writer.verify(client)
 }

@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import type { InjectedError } from '../../test/cluster/support/injection.ts'
 
 /** The phase of a node's life in which its disk fails. */
-export type Phase = 'first start' | 'start after kill -9' | 'writes' | 'snapshot' | 'clean stop'
+export type Phase = 'first start' | 'start after kill -9' | 'writes' | 'rotation' | 'snapshot' | 'clean stop'
 
 /** One point where a node writes to disk, and the system call that it uses. */
 export interface Step {
@@ -71,6 +71,9 @@ export const STEPS: readonly Step[] = Object.freeze([
   step('first start', 'term and vote: log, synced', 'fdatasync', wal('log'), 2),
   step('first start', 'term and vote: mark, written', 'pwrite64', file('mark'), 3),
   step('first start', 'term and vote: mark, synced', 'fdatasync', file('mark'), 2),
+  step('first start', 'format with segments, written', 'write,pwrite64', file('identity.tmp'), 2),
+  step('first start', 'format with segments, synced', 'fsync', file('identity.tmp'), 2),
+  step('first start', 'format with segments, renamed into place', 'rename', file('identity.tmp'), 2),
   ...['log', 'state-1'].flatMap((database) => [
     step(
       'start after kill -9',
@@ -88,6 +91,20 @@ export const STEPS: readonly Step[] = Object.freeze([
   step('writes', 'mark, written', 'pwrite64', file('mark'), 12),
   step('writes', 'checkpoint, written', 'write', wal('state-1'), 2),
   step('writes', 'checkpoint, synced', 'fdatasync', wal('state-1'), 2),
+  ...[1, 2].flatMap((nth) => {
+    const segment = `log-${nth}`
+    return [
+      step('rotation', `${segment}: MANIFEST, written`, 'write', manifest(segment)),
+      step('rotation', `${segment}: MANIFEST, synced`, 'fdatasync', manifest(segment)),
+      step('rotation', `${segment}: CURRENT, renamed into place`, 'rename', newCurrent(segment)),
+      step('rotation', `${segment}: its folder, synced`, 'fsync', file(segment), 2),
+      step('rotation', `${segment}: catalog, written`, 'write,pwrite64', file('segments.tmp'), nth),
+      step('rotation', `${segment}: catalog, synced`, 'fsync', file('segments.tmp'), nth),
+      step('rotation', `${segment}: catalog, renamed into place`, 'rename', file('segments.tmp'), nth),
+      step('rotation', `${segment}: first batch, written`, 'write', wal(segment)),
+      step('rotation', `${segment}: first batch, synced`, 'fdatasync', wal(segment)),
+    ]
+  }),
   step('snapshot', 'new state: first MANIFEST, written', 'write', manifest('state-2')),
   step('snapshot', 'new state: CURRENT, renamed into place', 'rename', newCurrent('state-2')),
   step('snapshot', 'new state: rows, written', 'write', wal('state-2')),

@@ -38,7 +38,7 @@ const TABLE = {
   paused: { cause: /^unreachable/, begin: ({ victim }) => victim.signal('SIGSTOP') },
   'log-hangs': {
     cause: /write to (its|the) log/,
-    begin: (scene) => hangSyncs(scene, /^(log|member\/wal)\//),
+    begin: (scene) => hangSyncs(scene, /^(log(-\d+)?|member\/wal)\//),
   },
   'state-hangs': {
     cause: /write to (its|the) state/,

@@ -141,10 +141,11 @@ async function damageVolume(cluster: Installation): Promise<void> {
     readdirSync(volume, { recursive: true, encoding: 'utf8' }).filter((path) => /damaged-\d+$/.test(path))
       .length
   const before = setAside()
-  const log = join(volume, 'balsa', 'log')
-  for (const name of readdirSync(log).filter((name) => /\.(log|ldb)$/.test(name))) {
-    const file = openSync(join(log, name), 'r+')
-    writeSync(file, Buffer.alloc(64, 'damage'), 0, 64, Math.floor(statSync(join(log, name)).size / 2))
+  const data = join(volume, 'balsa')
+  const names = readdirSync(data, { recursive: true, encoding: 'utf8' })
+  for (const name of names.filter((name) => /^log(-\d+)?\/\d+\.(log|ldb)$/.test(name))) {
+    const file = openSync(join(data, name), 'r+')
+    writeSync(file, Buffer.alloc(64, 'damage'), 0, 64, Math.floor(statSync(join(data, name)).size / 2))
     closeSync(file)
   }
   // A node checks its files when it starts. The next scrub is hours away.

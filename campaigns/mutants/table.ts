@@ -2,6 +2,7 @@ import { ADDRESSES } from './table/addresses.ts'
 import { CLOCKS } from './table/clocks.ts'
 import { COUNTERS } from './table/counters.ts'
 import { DURABILITY } from './table/durability.ts'
+import { SEGMENTS } from './table/segments.ts'
 import { ELECTIONS } from './table/elections.ts'
 import { FAST_WRITES } from './table/fast-writes.ts'
 import { FOUNDERS } from './table/founders.ts'
@@ -42,6 +43,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...READING,
   ...LEASE_READS,
   ...DURABILITY,
+  ...SEGMENTS,
   ...FAST_WRITES,
   ...SNAPSHOTS,
   ...SESSIONS,

@@ -2,11 +2,17 @@ import assert from 'node:assert/strict'
 import { readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { runBalsa } from '../../bench/command.ts'
+import { Level } from '../../src/kv/feature-level.ts'
 import { type Answers, recorded, unpackDirectory } from '../../test/recorded/recording.ts'
 import { balsa } from '../../test/cli/support/balsa.ts'
+import type { Flags } from '../../test/support/cluster.ts'
 import { LoopDisk } from './loop-disk.ts'
 import { type Machine, Rack } from './rack.ts'
 import { aim, ANY_CALL, type Scenario, type ScenarioRun } from './scenario.ts'
+
+const LARGE_VALUE_BYTES = 48 * 1024
+const SMALL_SEGMENTS: Flags = { '--memory': '256MiB' }
+const NO_SEGMENTS: Flags = { '--max-feature-level': `${Level.Segments - 1}` }
 
 /** The cut of one round: what it was aimed at, and the machines that lose power. */
 type Cut = readonly [aim: string, machines: readonly Machine[]]
@@ -31,10 +37,11 @@ async function repeat(rack: Rack, run: ScenarioRun, nextCut: () => Promise<Cut>,
 }
 
 /** Aims at a node's own work. Other nodes would repair a loss, so half of the clusters have only one. */
-function during(pattern: RegExp, maxNth: number, valueBytes?: number): Scenario {
+function during(pattern: RegExp, maxNth: number, valueBytes?: number, flags: Flags = {}): Scenario {
   return async (run) => {
     const { rng, type } = run
     await using rack = await Rack.create(type, rng.pick([1, 3]))
+    rack.flags = flags
     const nextCut = async (): Promise<Cut> => {
       const victim = rng.pick(rack.machines)
       return [await aim(victim.tracer, pattern, maxNth, rng), rng.pick([[victim], rack.machines])]
@@ -159,11 +166,55 @@ const duringMigration: Scenario = async (run) => {
   }
 }
 
+/** Raises the feature level under load, and aims at the new format, the first rotation, and the old log's removal. */
+const duringSwitchToSegments: Scenario = async (run) => {
+  const { rng, type } = run
+  for (let cut = 0; cut < run.cuts; cut++) {
+    await using rack = await Rack.create(type, 1)
+    const [{ node, tracer }] = rack.machines as [Machine]
+    rack.flags = { ...SMALL_SEGMENTS, ...NO_SEGMENTS }
+    rack.powerOn()
+    await rack.untilReady()
+    await rack.startWriting(LARGE_VALUE_BYTES)
+    await node.kill()
+    rack.flags = SMALL_SEGMENTS
+    const converting = aim(tracer, /\/identity/, 1, rng)
+    rack.powerOn()
+    await converting
+    const [pattern, maxNth] = rng.pick<[RegExp, number]>([
+      [ANY_CALL, 4],
+      [/\/log-1\b|\/segments/, 16],
+      [/\/log\/(\d+\.ldb|MANIFEST)/, 2],
+    ])
+    const call = await aim(tracer, pattern, maxNth, rng)
+    await rack.cut(rack.machines)
+    run.counted(call)
+    rack.powerOn()
+    await rack.untilReady()
+    await rack.moreWrites()
+    await rack.verify()
+    run.verified(rack.acknowledged)
+  }
+}
+
 export const NODE_SCENARIOS: Readonly<Record<string, Scenario>> = {
-  writes: during(/\/log\/\d+\.log|\/mark/, 100),
+  writes: during(/\/log(-\d+)?\/\d+\.log|\/mark/, 100),
   checkpoints: during(/\/state-\d+/, 5),
+  rotation: during(
+    /mkdir.*\/log-|\/log-\d+(>|\/(MANIFEST|\d+\.dbtmp))|\/segments/,
+    14,
+    LARGE_VALUE_BYTES,
+    SMALL_SEGMENTS,
+  ),
+  trimming: during(/unlink.*\/log-\d+\/(CURRENT|LOCK|LOG|\d+\.log)/, 4, LARGE_VALUE_BYTES, SMALL_SEGMENTS),
   // LevelDB writes tables and removes files once the log's own write buffer is full.
-  trimming: during(/\/log\/(\d+\.ldb|MANIFEST)|unlink.*\/log\//, 4, 48 * 1024),
+  'trimming without segments': during(
+    /\/log\/(\d+\.ldb|MANIFEST)|unlink.*\/log\//,
+    4,
+    LARGE_VALUE_BYTES,
+    NO_SEGMENTS,
+  ),
+  'switch to segments': duringSwitchToSegments,
   'sending snapshots': duringSnapshot('sender'),
   'installing snapshots': duringSnapshot('receiver'),
   'self-repair': duringSelfRepair,

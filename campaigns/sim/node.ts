@@ -192,7 +192,8 @@ export class SimulatedNode {
     this.disk = new SimulatedDisk(events, Rng.of(plan.seed, `disk ${id}`), behavior, {
       written: (database, changes, durable) => {
         trace.wrote(id, database, changes)
-        if (database === 'log' && !this.onOlderCopy) world.invariants?.logWritten(id, changes, durable)
+        if (database.startsWith('log') && !this.onOlderCopy)
+          world.invariants?.logWritten(id, changes, durable)
         world.stored?.written(id, database, changes, this.disk.rows(database))
       },
       traced: (what) => trace.note(id, () => what),
@@ -477,6 +478,7 @@ export class SimulatedNode {
       limits: plan.limits,
       tuning: plan.tuning,
       summaries: plan.summaries,
+      maxBufferBytes: plan.logBufferBytes,
       join: joiner?.findCluster,
     }).catch(async (error: unknown) => {
       // As in `setDataAside`.

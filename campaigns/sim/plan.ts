@@ -131,6 +131,7 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
       undefined,
       { smallStoreBytes: 0, recentBytes: 0, maxFraction: Infinity },
     ]),
+    logBufferBytes: Rng.of(seed, 'segments').pick([1024, 4096, 4096, 32_768]),
     history: historyOf(seed),
     clients,
     workers: rate === undefined ? usualWorkers : FIXED_RATE_WORKERS,

@@ -29,6 +29,8 @@ export interface Settings {
   readonly tuning: Omit<KvTuning, 'cacheBytes'>
   /** If set, even a tiny store starts from summaries of its rows. */
   readonly summaries: SummarySettings | undefined
+  /** If set, the log's segments are this small, in bytes. */
+  readonly logBufferBytes?: number | undefined
   readonly history: RetentionPolicy
   readonly clients: number
   /** The number of concurrent operations per client. */

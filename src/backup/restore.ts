@@ -5,7 +5,9 @@ import { ConfigurationError, WrongDirectoryError } from '../common/errors.ts'
 import type { AccessControl } from '../kv/access/access-control.ts'
 import { MAX_FIRST_REVISION, revisionOfNow } from '../kv/succession.ts'
 import type { LogPosition, NodeId } from '../raft/types.ts'
-import { FIRST_STATE, LOG, LOG_OPTIONS } from '../storage/data-directory.ts'
+import { FIRST_STATE } from '../storage/data-directory.ts'
+import { LOG } from '../storage/log/segment-files.ts'
+import { Segments } from '../storage/log/segments.ts'
 import { fileWriteFailure } from '../storage/disk-failure.ts'
 import type { Disk } from '../storage/disk.ts'
 import { importSnapshot } from './etcd-snapshot/import.ts'
@@ -289,9 +291,9 @@ async function duplicateState(from: Disk, to: Disk): Promise<void> {
 
 /** Creates an empty log that starts after the state's last entry. */
 async function createLog(disk: Disk, boundary: LogPosition): Promise<void> {
-  const database = await disk.openDatabase(LOG, { ...LOG_OPTIONS, createIfMissing: true })
+  const segments = await Segments.open(disk, { createIfMissing: true })
   const mark = await Mark.open(disk)
-  const log = new LevelLogStore({ database, mark, path: disk.path })
+  const log = new LevelLogStore({ segments, mark, path: disk.path })
   try {
     await log.create(FIRST_STATE, boundary)
   } finally {

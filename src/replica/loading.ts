@@ -22,13 +22,14 @@ import {
 } from '../storage/data-directory.ts'
 import type { Disk } from '../storage/disk.ts'
 import type { DirectoryIdentity } from '../storage/identity.ts'
-import { TRIM_STEP_BYTES } from '../storage/log/log-trimming.ts'
+import { TRIM_STEP_BYTES } from '../storage/log/trim-points.ts'
 import type { RecoveredLog } from '../storage/log/log-store.ts'
 import { migrateDirectory } from '../storage/migration/migrate.ts'
 import { SUMMARY_SETTINGS, type SummarySettings } from '../storage/state/row-summaries.ts'
 import type { StateStore } from '../storage/state/state-store.ts'
 import { Members } from './membership/members.ts'
 import { checkPeerList } from './membership/peer-list.ts'
+import { maxBufferBytesFor } from '../config/memory.ts'
 import { bufferBytes } from '../config/memory-buffers.ts'
 
 /** The verified contents of a data directory, from which a replica is built. */
@@ -61,6 +62,8 @@ export interface LoadOptions {
   readonly tuning?: Omit<KvTuning, 'cacheBytes'>
   /** Default: `SUMMARY_SETTINGS`, or no summaries if scrubbing is off. */
   readonly summaries?: SummarySettings | undefined
+  /** The size of a write buffer, from which that of the log's segments follows. Default: by the memory limit. */
+  readonly maxBufferBytes?: number | undefined
   /** Logs startup progress. Default: a new reporter that starts now. */
   readonly progress?: ReportProgress
 }
@@ -83,6 +86,7 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
   const summaries = options.summaries ?? (config.scrubBytesPerSecond > 0 ? SUMMARY_SETTINGS : undefined)
   const directory = await openDataDirectory(disk, {
     summaries,
+    maxBufferBytes: options.maxBufferBytes ?? maxBufferBytesFor(config.memory),
     ...identity,
     clock,
     join: options.join ?? (config.bootstrap === false ? () => refuseToFound(disk) : undefined),

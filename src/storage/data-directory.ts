@@ -6,8 +6,9 @@ import { CrashCount } from './crash-count.ts'
 import { PeersFile } from './peers-file.ts'
 import { readVerdict, writeVerdict } from './verdict-file.ts'
 import { damaged } from './disk-failure.ts'
-import type { Database, Disk, DiskSpace } from './disk.ts'
+import type { Disk, DiskSpace } from './disk.ts'
 import {
+  DIRECTORY_WITH_SEGMENTS,
   randomIncarnation,
   newIdentity,
   readIdentity,
@@ -21,6 +22,8 @@ import { ENTRY_KEYS, readState } from './log/log-records.ts'
 import { firstRows } from './log/log-reader.ts'
 import type { LogStore, RecoveredLog } from './log/log-store.ts'
 import { Mark } from './log/mark.ts'
+import { LOG, LOG_OPTIONS } from './log/segment-files.ts'
+import { SEGMENT_SHARE, Segments } from './log/segments.ts'
 import { createSnapshotBuilder } from './snapshot/builder.ts'
 import type { SnapshotBuilder } from './snapshot/snapshot.ts'
 import { StartsFile, type StartStore } from './starts-file.ts'
@@ -30,12 +33,8 @@ import type { StateStore } from './state/state-store.ts'
 import { IssuerKeysFile } from './issuer-keys-file.ts'
 import { TokenKeyFile } from './token-key-file.ts'
 
-/** The database names of the log and the initial state. */
-export const LOG = 'log'
+/** The database name of the initial state. */
 export const FIRST_STATE = `${STATE_PREFIX}1`
-
-/** The write buffer is large so that appends do not stall while LevelDB flushes and compacts tables. */
-export const LOG_OPTIONS = { writeBufferSize: 8 * 1024 * 1024, cacheSize: 8 * 1024 * 1024 }
 
 /**
  * Finds the cluster for a node without data to join. Resolves to undefined if the node founds one instead.
@@ -56,6 +55,8 @@ export interface DataDirectoryOptions extends ExpectedIdentity {
   readonly joinWhileUnused?: boolean
   /** Lets a large state start without reading its values. Default: all files are verified. */
   readonly summaries?: SummarySettings | undefined
+  /** The disk's limit for a write buffer, in bytes. It also limits the log's segments. Default: none. */
+  readonly maxBufferBytes?: number
 }
 
 /** A node's data directory, open and locked against other processes. */
@@ -70,6 +71,11 @@ export interface DataDirectory {
   readonly crashes?: CrashCount | undefined
   /** Not open yet: opening it needs the state's applied index, so the state machine must be restored first. */
   readonly logStore: LogStore
+  /**
+   * Changes the directory's format, so that the log may have segments, and older releases refuse it. Rejects with
+   * DiskError or DiskFullError. Absent if the log has no files.
+   */
+  useSegments?(): Promise<void>
   /** The open store of the current state. `replaceState` swaps it. */
   readonly stateStore: StateStore
   /** Returns an unused name for a state that is built alongside the current one. */
@@ -137,16 +143,16 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
   const opened: { close(): Promise<void> }[] = []
   try {
     const createIfMissing = existingIdentity === undefined
-    const database = await disk.openDatabase(LOG, { ...LOG_OPTIONS, createIfMissing })
-    opened.push(database)
+    const segments = await Segments.open(disk, { createIfMissing })
+    opened.push(segments)
     // From here on, LevelDB's lock keeps other processes out, but one of them may have just created the directory.
     const identity = existingIdentity ?? (await readIdentity(disk, options))
-    if (identity === undefined) await assertUnused(disk, database)
+    if (identity === undefined) await assertUnused(disk, segments)
     const mark = await Mark.open(disk)
     opened.unshift(mark)
-    const logStore = new LevelLogStore({ database, mark, path: disk.path })
+    const logStore = new LevelLogStore({ segments, mark, path: disk.path })
     if (identity === undefined) await logStore.create(FIRST_STATE)
-    const state = readState(database, disk.path)
+    const state = readState(segments.active, disk.path)
     if (state === undefined) throw damaged(`The log in ${disk.path} has no state record`)
     const { clock } = options
     const { summaries } = options
@@ -168,7 +174,7 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
     let ownIdentity =
       identity ?? newIdentity(options, draw(), isBlank ? firstCluster : await options.join?.())
     // A restored directory has a state, but no entries yet.
-    const hasNoData = async () => (await isUnused(disk, database)) && (await isEmpty(states.store))
+    const hasNoData = async () => (await isUnused(disk, segments)) && (await isEmpty(states.store))
     if (identity !== undefined && options.joinWhileUnused && (await hasNoData())) {
       const toJoin = await options.join?.(identity)
       // A founder's incarnation stands for a voter from the start, which a node that joins must never pass for.
@@ -176,6 +182,11 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
     }
     if (ownIdentity !== identity) await writeIdentity(disk, ownIdentity)
     const tokenKey = new TokenKeyFile(disk, ownIdentity.incarnation)
+    const segmentBytes =
+      SEGMENT_SHARE * Math.min(LOG_OPTIONS.writeBufferSize, options.maxBufferBytes ?? Infinity)
+    const startRotating = (): Promise<void> => segments.startRotating(segmentBytes, ownIdentity.incarnation)
+    let conversion = ownIdentity.formatVersion === DIRECTORY_WITH_SEGMENTS ? startRotating() : undefined
+    await conversion
     return {
       path: disk.path,
       identity: ownIdentity,
@@ -183,6 +194,10 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
       isVerified,
       crashes,
       logStore,
+      useSegments() {
+        const converted = { ...ownIdentity, formatVersion: DIRECTORY_WITH_SEGMENTS }
+        return (conversion ??= writeIdentity(disk, converted).then(startRotating))
+      },
       get stateStore() {
         return states.store
       },
@@ -198,11 +213,11 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
       tokenKey,
       retire: (reason) => writeVerdict(disk, reason),
       space: () => disk.space(),
-      usage: () => usageOf(disk),
-      async verifyLogFiles(pace) {
-        await disk.verifyDatabase?.(LOG, { pace })
-      },
+      usage: async () => ({ logBytes: await segments.diskBytes(), stateBytes: await stateBytesOf(disk) }),
+      verifyLogFiles: (pace) => segments.verifyFiles(pace),
       async close() {
+        // The lock must outlast it. Its caller handles a failure.
+        await conversion?.catch(() => {})
         for (const file of [peers, starts, address, issuerKeys, tokenKey]) await file.close()
         await states.close()
         await logStore.close()
@@ -214,24 +229,23 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
   }
 }
 
-async function usageOf(disk: Disk): Promise<DirectoryUsage> {
+async function stateBytesOf(disk: Disk): Promise<number> {
   const states = (await disk.list()).filter((name) => name.startsWith(STATE_PREFIX))
-  const sizes = await Promise.all([LOG, ...states].map((name) => disk.databaseBytes(name)))
-  const [logBytes = 0, ...stateSizes] = sizes
-  return { logBytes, stateBytes: stateSizes.reduce((sum, size) => sum + size, 0) }
+  const sizes = await Promise.all(states.map((name) => disk.databaseBytes(name)))
+  return sizes.reduce((sum, size) => sum + size, 0)
 }
 
 /** A directory without an identity must be new, or left over from an interrupted first start. */
-async function assertUnused(disk: Disk, database: Database): Promise<void> {
-  if (!(await isUnused(disk, database)))
+async function assertUnused(disk: Disk, segments: Segments): Promise<void> {
+  if (!(await isUnused(disk, segments)))
     throw damaged(`The identity in ${disk.path} is missing, but the log has been written to`)
 }
 
 /** True if the log has never stored a term, a vote or an entry. */
-async function isUnused(disk: Disk, database: Database): Promise<boolean> {
+async function isUnused(disk: Disk, segments: Segments): Promise<boolean> {
   const mark = await Mark.read(disk)
-  const state = readState(database, disk.path)
-  const [record] = await firstRows(database, ENTRY_KEYS, 1)
+  const state = readState(segments.active, disk.path)
+  const [record] = await firstRows(segments.active, ENTRY_KEYS, 1)
   return record === undefined && (state?.batchNumber ?? 0) <= 1 && (mark?.batchNumber ?? 0) <= 1
 }
 

@@ -1,6 +1,6 @@
 import { existsSync, lchownSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { LOG } from './data-directory.ts'
+import { LOG } from './log/segment-files.ts'
 import { IDENTITY_FILE } from './identity.ts'
 import { MARK_FILE } from './log/mark.ts'
 import { LOST_AND_FOUND } from './private-directory.ts'

@@ -11,6 +11,11 @@ export interface Disk {
    */
   openDatabase(name: string, options: DatabaseOptions): Promise<Database>
   /**
+   * Returns all records of a small, closed database, in order. Unlike opening it, this writes nothing. Rejects like
+   * `verifyDatabase`, also if the database is missing.
+   */
+  readDatabase(name: string): Promise<Row[]>
+  /**
    * Verifies every file of a database, which may be open. Rejects with DamagedDataError, naming the file, or
    * DiskError. Absent if the disk has no files.
    *
@@ -38,13 +43,17 @@ export interface Disk {
    * name of a file that LevelDB created after it last synced the directory.
    */
   syncDatabase(name: string): Promise<void>
-  /** Removes a database and all its files. */
+  /** Makes the names of a new database and of its files durable. It may be open. */
+  syncNames(name: string): Promise<void>
+  /** Removes a database and all its files. After a crash, any of them may still be there. */
   removeDatabase(name: string): Promise<void>
   /** Returns the file system's free space. Rejects with DiskError if it cannot be determined. */
   space(): Promise<DiskSpace>
   /** The total size of a database's files in bytes; 0 if it does not exist. */
   databaseBytes(name: string): Promise<number>
 }
+
+export type Row = [key: Uint8Array, value: Uint8Array]
 
 /** The space available to this process on a file system, and the file system's total size, in bytes. */
 export interface DiskSpace {

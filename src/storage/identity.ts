@@ -10,16 +10,16 @@ import type { Disk } from './disk.ts'
 
 export const IDENTITY_FILE = 'identity'
 
-/**
- * The data directory format that this version reads and writes. Since version 3, the state consists of rows of
- * changes.
- */
+/** The format of a new data directory. Since version 3, the state consists of rows of changes. */
 export const FORMAT_VERSION = 3
+
+/** The same, except that the log may have segments. A directory gets this format with `Level.Segments`. */
+export const DIRECTORY_WITH_SEGMENTS = 4
 
 /** The previous format. A node migrates such a directory at startup; see `migration/migrate.ts`. */
 export const DIRECTORY_WITH_PACKS = 2
 
-/** Identifies the node that owns a data directory. Written once, as the last step of the first start. */
+/** Identifies the node that owns a data directory. Written as the last step of the first start. */
 export interface DirectoryIdentity {
   readonly formatVersion: number
   readonly clusterName: string
@@ -156,7 +156,7 @@ export async function writeUnfinished(disk: Disk): Promise<void> {
 
 /** Marks a directory as being turned into a new cluster. No node will start on it until its new identity is written. */
 export async function writeFormerIdentity(disk: Disk, former: DirectoryIdentity): Promise<void> {
-  const content = { formatVersion: FORMAT_VERSION, former: serializeIdentity(former) }
+  const content = { formatVersion: former.formatVersion, former: serializeIdentity(former) }
   await disk.replaceFile(IDENTITY_FILE, encodeChecked(content))
 }
 
@@ -212,7 +212,8 @@ function decodeIdentity(
 ): DirectoryIdentity {
   const value = decodeChecked(bytes)
   const formatVersion = formatVersionOf(value)
-  if (formatVersion !== undefined && formatVersion !== format)
+  const isSegmented = format === FORMAT_VERSION && formatVersion === DIRECTORY_WITH_SEGMENTS
+  if (formatVersion !== undefined && formatVersion !== format && !isSegmented)
     throw new WrongDirectoryError(formatMismatchMessage(disk.path, formatVersion))
   if (isObject(value) && value['unfinished'] === true) {
     throw new WrongDirectoryError(
@@ -237,8 +238,8 @@ function formatMismatchMessage(path: string, found: number): string {
   const advice =
     found === DIRECTORY_WITH_PACKS
       ? 'Start the node once with this version to migrate it'
-      : `Use the version of Balsa that wrote it${found > FORMAT_VERSION ? ', or a newer one' : ''}`
-  return `${path} has format version ${found}; this version of Balsa reads version ${FORMAT_VERSION}. ${advice}.`
+      : `Use the version of Balsa that wrote it${found > DIRECTORY_WITH_SEGMENTS ? ', or a newer one' : ''}`
+  return `${path} has format version ${found}; this version of Balsa reads versions ${FORMAT_VERSION} and ${DIRECTORY_WITH_SEGMENTS}. ${advice}.`
 }
 
 function assertExpected(path: string, found: DirectoryIdentity, expected: ExpectedIdentity): void {

@@ -62,9 +62,11 @@ export const Level = Object.freeze({
   WriteChecksums: 15,
   /** The state has a table of the times at which revisions were written. */
   Times: 16,
+  /** Each node keeps its log in segments. No entry changes, but an older release cannot open such a directory. */
+  Segments: 17,
 })
 
 export type Level = (typeof Level)[keyof typeof Level]
 
 /** The highest level that this version supports. */
-export const NEWEST_LEVEL = Level.Times
+export const NEWEST_LEVEL = Level.Segments

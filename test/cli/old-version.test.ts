@@ -8,7 +8,7 @@ import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { balsa } from './support/balsa.ts'
 
 const HINT =
-  /has format version 2; .* reads version 3\. Start the node once with this version to migrate it\./
+  /has format version 2; .* reads versions 3 and 4\. Start the node once with this version to migrate it\./
 
 describe('data from the version that stored current state and history separately', () => {
   it('is read by `recover` and `backup --data` once its node has started, and left unchanged until then', async () => {

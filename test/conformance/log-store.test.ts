@@ -3,6 +3,7 @@ import type { Disk } from '../../src/storage/disk.ts'
 import { LevelLogStore } from '../../src/storage/log/level-log-store.ts'
 import type { LogStore } from '../../src/storage/log/log-store.ts'
 import { Mark } from '../../src/storage/log/mark.ts'
+import { Segments } from '../../src/storage/log/segments.ts'
 import { MemoryLogStore } from '../../src/storage/memory-stores.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
@@ -26,12 +27,20 @@ conformance('LevelDB', async () => {
 
 conformance('LevelDB on a disk in memory', async () => levelHost(async () => new MemoryDisk()))
 
-function levelHost(newDisk: () => Promise<Disk>): LogStoreHost {
+conformance('LevelDB in segments', async () => {
+  const directory = temporaryDirectory()
+  let count = 0
+  return levelHost(() => NodeDisk.open(join(directory, String(++count))), 1)
+})
+
+conformance('segments on a disk in memory', async () => levelHost(async () => new MemoryDisk(), 1))
+
+function levelHost(newDisk: () => Promise<Disk>, segmentBytes?: number): LogStoreHost {
   const disks = new Map<LogStore, Disk>()
   async function storeOn(disk: Disk): Promise<LevelLogStore> {
-    const options = { createIfMissing: true, writeBufferSize: 1 << 20, cacheSize: 1 << 20 }
-    const database = await disk.openDatabase('log', options)
-    const store = new LevelLogStore({ database, mark: await Mark.open(disk), path: disk.path })
+    const segments = await Segments.open(disk, { createIfMissing: true })
+    if (segmentBytes !== undefined) await segments.startRotating(segmentBytes, 7)
+    const store = new LevelLogStore({ segments, mark: await Mark.open(disk), path: disk.path })
     disks.set(store, disk)
     return store
   }

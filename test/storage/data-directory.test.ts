@@ -207,13 +207,13 @@ describe('data directory', () => {
     await refused({ nodeId: 'n2' }, /belongs to node n1, not to n2/)
     await refused({ clusterName: 'other' }, /cluster "balsa" of n1, n2, n3, not to "other" of n1, n2, n3/)
     await opened(disk, async () => {}, { members: ['n2', 'n3', 'n1'] })
-    await disk.replaceFile('identity', encodeChecked({ formatVersion: 4, somethingNew: true }))
+    await disk.replaceFile('identity', encodeChecked({ formatVersion: 5, somethingNew: true }))
     await refused(
       {},
-      /has format version 4; this version of Balsa reads version 3.* wrote it, or a newer one\.$/,
+      /has format version 5; this version of Balsa reads versions 3 and 4.* wrote it, or a newer one\.$/,
     )
     await disk.replaceFile('identity', encodeChecked({ formatVersion: 2, somethingOld: true }))
-    await refused({}, /has format version 2; this version of Balsa reads version 3.* to migrate it\.$/)
+    await refused({}, /has format version 2; this version of Balsa reads versions 3 and 4.* to migrate it\.$/)
   })
 
   it('rejects missing or corrupt files next to the log', async () => {

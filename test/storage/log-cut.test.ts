@@ -7,6 +7,7 @@ import type { Database } from '../../src/storage/disk.ts'
 import { LevelLogStore } from '../../src/storage/log/level-log-store.ts'
 import { indexKey } from '../../src/storage/log/log-records.ts'
 import { Mark } from '../../src/storage/log/mark.ts'
+import { Segments } from '../../src/storage/log/segments.ts'
 import { concatEntries } from '../../src/wire/log/entry.ts'
 import { commands, endOf, positionAt, write } from '../support/entries.ts'
 import { CrashHere, FailingDisk } from '../support/failing-disk.ts'
@@ -19,8 +20,8 @@ const ALL = { tailBytes: 1 << 20, anchorIndex: 0, trimStepBytes: 1 }
 const LOG = commands(LOG_START, 1, 20, 40)
 
 async function storeOn(disk: MemoryDisk | FailingDisk): Promise<LevelLogStore> {
-  const database = await disk.openDatabase('log', OPTIONS)
-  return new LevelLogStore({ database, mark: await Mark.open(disk), path: disk.path })
+  const segments = await Segments.open(disk, { createIfMissing: true })
+  return new LevelLogStore({ segments, mark: await Mark.open(disk), path: disk.path })
 }
 
 async function written(): Promise<MemoryDisk> {
@@ -144,7 +145,12 @@ describe('a trimmed log (§5)', () => {
       ...{ batch: () => database.batch(), iterator: (range) => database.iterator(range) },
       ...{ snapshot: () => database.snapshot(), close: () => database.close() },
     }
-    const store = new LevelLogStore({ database: watched, mark: await Mark.open(disk), path: disk.path })
+    disk.openDatabase = async () => watched
+    const store = new LevelLogStore({
+      segments: await Segments.open(disk),
+      mark: await Mark.open(disk),
+      path: disk.path,
+    })
     await store.create('state-1')
     await store.open(ALL)
     let end = LOG_START

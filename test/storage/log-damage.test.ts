@@ -8,6 +8,7 @@ import type { Database, SlotFile } from '../../src/storage/disk.ts'
 import { LevelLogStore } from '../../src/storage/log/level-log-store.ts'
 import { ENTRY_KEYS, indexKey, readState, STATE_KEY, stateRecord } from '../../src/storage/log/log-records.ts'
 import { Mark } from '../../src/storage/log/mark.ts'
+import { Segments } from '../../src/storage/log/segments.ts'
 import { concatEntries, sealEntries } from '../../src/wire/log/entry.ts'
 import type { LogState } from '../../src/wire/log/log-state.ts'
 import { commands, positionAt, write } from '../support/entries.ts'
@@ -27,8 +28,8 @@ interface Parts {
 }
 
 async function storeOn(disk: MemoryDisk, through: FailingDisk | MemoryDisk = disk): Promise<LevelLogStore> {
-  const database = await through.openDatabase('log', OPTIONS)
-  return new LevelLogStore({ database, mark: await Mark.open(through), path: disk.path })
+  const segments = await Segments.open(through, { createIfMissing: true })
+  return new LevelLogStore({ segments, mark: await Mark.open(through), path: disk.path })
 }
 
 /** A closed log of twelve entries, modified by `damage`. */
@@ -256,9 +257,10 @@ describe('a damaged log', () => {
     const store = await storeOn(disk)
     await store.open(ALL)
     disk.crash()
-    const database = await disk.openDatabase('log', OPTIONS)
-    const reader = new LevelLogStore({ database, mark: await Mark.open(disk), path: disk.path })
+    const segments = await Segments.open(disk, { createIfMissing: true })
+    const reader = new LevelLogStore({ segments, mark: await Mark.open(disk), path: disk.path })
     await reader.open(ALL)
+    const database = segments.active
     await remove(database, 5)
     await assert.rejects(reader.read(3, 12, 1 << 20), /entry 5 is missing/)
     await assert.rejects(reader.read(6, 12, 1 << 20), /entry 5 is missing/)
@@ -366,7 +368,12 @@ describe('a log whose process crashes', () => {
         return database.batch()
       },
     }
-    const store = new LevelLogStore({ database: once, mark: await Mark.open(disk), path: disk.path })
+    disk.openDatabase = async () => once
+    const store = new LevelLogStore({
+      segments: await Segments.open(disk),
+      mark: await Mark.open(disk),
+      path: disk.path,
+    })
     await store.create('state-1')
     await store.open(ALL)
     for (fails of [true, false]) await assert.rejects(store.append([write(LOG.slice(0, 4))]), /it fails now/)

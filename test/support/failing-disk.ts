@@ -4,6 +4,7 @@ import type {
   DatabaseOptions,
   Disk,
   DiskSpace,
+  Row,
   SlotFile,
 } from '../../src/storage/disk.ts'
 
@@ -39,6 +40,10 @@ export class FailingDisk implements Disk {
     }
   }
 
+  readDatabase(name: string): Promise<Row[]> {
+    return this.#disk.readDatabase(name)
+  }
+
   list(): Promise<string[]> {
     return this.#disk.list()
   }
@@ -66,6 +71,10 @@ export class FailingDisk implements Disk {
 
   syncDatabase(name: string): Promise<void> {
     return this.#change(() => this.#disk.syncDatabase(name))
+  }
+
+  syncNames(name: string): Promise<void> {
+    return this.#change(() => this.#disk.syncNames(name))
   }
 
   removeDatabase(name: string): Promise<void> {

@@ -9,6 +9,7 @@ import type {
   DatabaseSnapshot,
   Disk,
   DiskSpace,
+  Row,
   SlotFile,
 } from '../../src/storage/disk.ts'
 
@@ -37,6 +38,12 @@ export class MemoryDisk implements Disk {
     }
     this.#locks.add(name)
     return new MemoryDatabase(rows, this.#life, () => this.#locks.delete(name))
+  }
+
+  async readDatabase(name: string): Promise<Row[]> {
+    const rows = this.#databases.get(name)
+    if (rows === undefined) throw damaged(`${this.path}/${name} is missing`)
+    return iteratorOver(rows, {}).nextv(Infinity)
   }
 
   async list(): Promise<string[]> {
@@ -71,6 +78,8 @@ export class MemoryDisk implements Disk {
   }
 
   async syncDatabase(): Promise<void> {}
+
+  async syncNames(): Promise<void> {}
 
   async removeDatabase(name: string): Promise<void> {
     this.#databases.delete(name)

@@ -10,6 +10,7 @@ import { decodeSession, encodeSession, Session } from '../../src/kv/sessions.ts'
 import { FormatError } from '../../src/storage/leveldb/format.ts'
 import { replayManifest } from '../../src/storage/leveldb/files.ts'
 import { decompressSnappy } from '../../src/storage/leveldb/table.ts'
+import { decodeExtents, encodeExtents } from '../../src/storage/log/segment-files.ts'
 import { decodeChecked, encodeChecked } from '../../src/storage/checked-file.ts'
 import {
   ChunkWriter,
@@ -302,6 +303,12 @@ export const DECODERS: readonly Decoder[] = [
     decode: decodeChecked,
     valid: [encodeChecked({ a: [1, 'b'] })],
     throws: [],
+  },
+  {
+    name: 'decodeExtents',
+    decode: (bytes) => decodeExtents(bytes, { logId: 7, path: 'data', segment: 2 }),
+    valid: [encodeExtents(7, [{ segment: 2, firstIndex: 9 }])],
+    throws: [DamagedDataError],
   },
   {
     name: 'replayManifest',

@@ -175,7 +175,7 @@ export const DURABILITY: readonly Mutant[] = [
         find: `putEntries(batch, entries)\n    await batch.write({ sync: true })\n`,
         replace:
           `putEntries(batch, entries)\n    await batch.write({ sync: true })\n` +
-          `    await this.#database.batch().put(...stateRecord(next)).write({ sync: true })\n`,
+          `    await this.#segments.active.batch().put(...stateRecord(next)).write({ sync: true })\n`,
       },
     ],
     caughtBy: simulation(3),
@@ -236,9 +236,8 @@ export const DURABILITY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
-        find: `        for (const [laterKey] of records) batch.del(laterKey)
-`,
-        replace: `        batch.del(records[0]![0])\n`,
+        find: `keysBetween(this.#segments.active, from, Number.MAX_SAFE_INTEGER)`,
+        replace: `keysBetween(this.#segments.active, from, Number.MAX_SAFE_INTEGER, 1)`,
       },
     ],
     caughtBy: tests('conformance/log-store'),

@@ -93,7 +93,7 @@ export const SNAPSHOTS: readonly Mutant[] = [
     mistake: 'A trimmed slice of the log ends past records that were never scanned',
     edits: [
       {
-        file: 'src/storage/log/log-trimming.ts',
+        file: 'src/storage/log/single-database.ts',
         find: `  if (keys.length < MAX_BATCH_RECORDS) return`,
         replace: `  if (keys.length <= MAX_BATCH_RECORDS) return`,
       },
@@ -105,10 +105,10 @@ export const SNAPSHOTS: readonly Mutant[] = [
     mistake: 'Trimmed log entries are left to LevelDB, which may keep them for gigabytes of further writes',
     edits: [
       {
-        file: 'src/storage/log/level-log-store.ts',
-        find: `    if (this.#trimmedBytes < RECLAIM_BYTES || this.#reclaiming) return
+        file: 'src/storage/log/single-database.ts',
+        find: `    if (this.#trimmedBytes < RECLAIM_BYTES || this.#isReclaiming) return
 `,
-        replace: `    if (this.#trimmedBytes < 1000 * RECLAIM_BYTES || this.#reclaiming) return
+        replace: `    if (this.#trimmedBytes < 1000 * RECLAIM_BYTES || this.#isReclaiming) return
 `,
       },
     ],

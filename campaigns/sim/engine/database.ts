@@ -13,6 +13,8 @@ import { Rows, textOf, type Change } from './rows.ts'
 /** A LevelDB database on disk: what readers see, and which part of that a power loss can undo. */
 export class DatabaseFiles {
   rows = new Rows()
+  /** True if some of its files are missing, so that it cannot be opened. */
+  isPartial = false
   /** The durable rows, if they differ from `rows`, and the unsynced batches. */
   #durable: Rows | undefined
   #unsynced: (readonly Change[])[] = []
@@ -21,6 +23,7 @@ export class DatabaseFiles {
   clone(): DatabaseFiles {
     const copy = new DatabaseFiles()
     copy.rows = this.rows.clone()
+    copy.isPartial = this.isPartial
     return copy
   }
 

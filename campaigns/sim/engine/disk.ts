@@ -1,11 +1,12 @@
 import { WrongDirectoryError } from '../../../src/common/errors.ts'
 import { damaged, openFailure, writeFailure } from '../../../src/storage/disk-failure.ts'
-import type { Database, DatabaseOptions, DiskSpace, SlotFile } from '../../../src/storage/disk.ts'
+import type { Database, DatabaseOptions, DiskSpace, Row, SlotFile } from '../../../src/storage/disk.ts'
 import type { DiskWithCopy } from '../../../src/storage/recovery/copy.ts'
 import { type DiskBehavior, type DiskWatcher, Io, noSpace } from './io.ts'
 import { Queue } from './queue.ts'
 import type { Rng } from './rng.ts'
 import { DatabaseFiles, SimulatedDatabase } from './database.ts'
+import { DatabaseNames } from './database-names.ts'
 import type { Events } from './events.ts'
 import type { Process } from './process.ts'
 import type { Rows } from './rows.ts'
@@ -48,7 +49,7 @@ export class SimulatedDisk {
   readonly watcher: DiskWatcher
   /** Writes and scans share it. */
   readonly queue = new Queue()
-  readonly #databases = new Map<string, DatabaseFiles>()
+  readonly #databases = new DatabaseNames()
   readonly #files = new Map<string, Uint8Array>()
   readonly #slotFiles = new Map<string, SlotFileContent>()
   /** Writes in progress. Each callback decides the fate of its write when the process or the machine crashes. */
@@ -68,7 +69,7 @@ export class SimulatedDisk {
   /** The current contents, as a VM snapshot or a disk backup would capture them. */
   image(): DiskImage {
     return {
-      databases: cloned(this.#databases),
+      databases: cloned(this.#databases.present),
       files: new Map(this.#files),
       slotFiles: cloned(this.#slotFiles),
     }
@@ -76,7 +77,7 @@ export class SimulatedDisk {
 
   /** Replaces all contents with an image. No process may be using the disk. */
   restore(image: DiskImage): void {
-    replace(this.#databases, cloned(image.databases))
+    this.#databases.reset(cloned(image.databases))
     replace(this.#files, image.files)
     replace(this.#slotFiles, cloned(image.slotFiles))
   }
@@ -86,13 +87,14 @@ export class SimulatedDisk {
     for (const onCrash of this.inFlight) onCrash(power)
     this.inFlight.clear()
     if (!power) return
-    for (const database of this.#databases.values()) database.losePower(this.rng)
+    this.#databases.losePower(this.rng)
+    for (const database of this.#databases.present.values()) database.losePower(this.rng)
     for (const file of this.#slotFiles.values()) file.losePower(this.rng)
   }
 
   /** The current rows of a database. */
   rows(database: string): Rows {
-    return this.#databases.get(database)!.rows
+    return this.#databases.present.get(database)!.rows
   }
 
   /** How long an operation takes, in milliseconds. */
@@ -118,11 +120,16 @@ function replace<T>(files: Map<string, T>, others: ReadonlyMap<string, T>): void
   for (const [name, file] of others) files.set(name, file)
 }
 
+/** The names of other databases are synced with the small files that follow them, which is not modeled. */
+function isSegment(name: string): boolean {
+  return name.startsWith('log-')
+}
+
 class Mount implements DiskWithCopy {
   readonly path: string
   readonly #disk: SimulatedDisk
   readonly #process: Process
-  readonly #databases: Map<string, DatabaseFiles>
+  readonly #databases: DatabaseNames
   readonly #files: Map<string, Uint8Array>
   readonly #slotFiles: Map<string, SlotFileContent>
   readonly #io: Io
@@ -131,7 +138,7 @@ class Mount implements DiskWithCopy {
   constructor(
     disk: SimulatedDisk,
     process: Process,
-    databases: Map<string, DatabaseFiles>,
+    databases: DatabaseNames,
     files: Map<string, Uint8Array>,
     slotFiles: Map<string, SlotFileContent>,
   ) {
@@ -148,21 +155,32 @@ class Mount implements DiskWithCopy {
     if (this.#locks.has(name))
       throw new WrongDirectoryError(`${name}: another process is using this directory`)
     await this.#io.wait(0.5)
-    let files = this.#databases.get(name)
-    if (files === undefined) {
-      if (!options.createIfMissing) throw damaged(`${this.path}/${name} is missing`)
-      files = new DatabaseFiles()
-    }
+    const files = this.#find(name, options.createIfMissing) ?? new DatabaseFiles()
     if (this.#disk.behavior.full) throw openFailure(noSpace(), `${this.path}/${name}`)
     if (!this.#process.alive) return new Promise(() => {})
-    this.#databases.set(name, files)
+    if (!this.#databases.present.has(name)) this.#databases.add(name, files, !isSegment(name))
     files.recover()
     this.#locks.add(name)
     return new SimulatedDatabase(name, files, this.#io, () => this.#locks.delete(name))
   }
 
+  async readDatabase(name: string): Promise<Row[]> {
+    await this.#io.wait(0.2, await this.databaseBytes(name))
+    const { rows } = this.#find(name, false)!
+    return rows
+      .between(undefined, undefined)
+      .map((key) => [Buffer.from(key, 'latin1'), Buffer.from(rows.get(key)!)])
+  }
+
+  #find(name: string, mayBeMissing: boolean): DatabaseFiles | undefined {
+    const files = this.#databases.present.get(name)
+    if (files?.isPartial) throw damaged(`${this.path}/${name} lacks some of its files`)
+    if (files === undefined && !mayBeMissing) throw damaged(`${this.path}/${name} is missing`)
+    return files
+  }
+
   async list(): Promise<string[]> {
-    return [...this.#databases.keys(), ...this.#files.keys(), ...this.#slotFiles.keys()]
+    return [...this.#databases.present.keys(), ...this.#files.keys(), ...this.#slotFiles.keys()]
   }
 
   async readFile(name: string): Promise<Uint8Array | undefined> {
@@ -209,23 +227,35 @@ class Mount implements DiskWithCopy {
     await this.#io.write(this.#disk.behavior.syncMs * 3, `${this.path}/${name} cannot be synced`, {
       sync: true,
       done: (durable) => {
-        if (durable) this.#databases.get(name)?.recover()
+        if (durable) this.#databases.present.get(name)?.recover()
       },
       what: () => `syncs the database ${name}`,
+    })
+  }
+
+  async syncNames(name: string): Promise<void> {
+    await this.#io.write(this.#disk.behavior.syncMs * 2, `${this.path}/${name} cannot be synced`, {
+      sync: true,
+      done: (durable) => {
+        if (durable) this.#databases.synced(name)
+      },
+      what: () => `syncs the name of ${name}`,
     })
   }
 
   async copyDatabase(name: string, copy: string): Promise<void> {
     await this.#io.write(this.#disk.behavior.syncMs, `${this.path}/${name} cannot be copied`, {
       sync: false,
-      done: () => this.#databases.set(copy, this.#databases.get(name)!.clone()),
+      done: () => this.#databases.add(copy, this.#databases.present.get(name)!.clone(), true),
       what: () => `copies the database ${name} to ${copy}`,
     })
   }
 
   async removeDatabase(name: string): Promise<void> {
+    const files = this.#databases.present.get(name)
+    if (files !== undefined && this.#io.step()) files.isPartial = true
     await this.#io.wait(1)
-    if (this.#process.alive) this.#databases.delete(name)
+    if (this.#process.alive) this.#databases.remove(name, !isSegment(name))
   }
 
   async space(): Promise<DiskSpace> {
@@ -234,6 +264,6 @@ class Mount implements DiskWithCopy {
   }
 
   async databaseBytes(name: string): Promise<number> {
-    return this.#databases.get(name)?.rows.bytes ?? 0
+    return this.#databases.present.get(name)?.rows.bytes ?? 0
   }
 }

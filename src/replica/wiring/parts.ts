@@ -29,6 +29,7 @@ import { Peers } from '../peers/peers.ts'
 import { ServingGuard } from '../peers/serving-guard.ts'
 import type { LoadedReplica } from '../loading.ts'
 import { MemberChanges } from '../membership/member-changes.ts'
+import { switchToSegments } from '../state/segment-switch.ts'
 import { stateInstaller } from '../state/snapshot-installer.ts'
 import { ReplicaSnapshotReceiver } from '../state/snapshot-receiver.ts'
 import { SnapshotSender } from '../state/snapshot-sender.ts'
@@ -290,6 +291,7 @@ function drivenParts(
   for (const topic of [events.advanced, events.replaced]) topic.subscribe(applied.advanced.bind(applied))
   peers.onFailure((error) => driver.fail(error))
   memory?.onFailure((error) => driver.fail(error))
+  switchToSegments({ checkpointer, directory, events, state }, (error) => driver.fail(error))
   const snapshotReceiver = new ReplicaSnapshotReceiver({ clock, directory, driver, logger, raft })
   const store = new Store(driver, config, compaction)
   return {

@@ -124,7 +124,7 @@ async function readCurrent(directory: string): Promise<string> {
   return name
 }
 
-function withFileName<T>(location: string, run: () => T): T {
+export function withFileName<T>(location: string, run: () => T): T {
   try {
     return run()
   } catch (error) {

@@ -51,3 +51,9 @@ export class Cursor {
     return this.take(this.uint())
   }
 }
+
+/** Receives a put, or a deletion if `value` is undefined. The change with the highest sequence number counts. */
+export type ChangeListener = (key: Buffer, value: Buffer | undefined, sequence: number) => void
+
+/** The types of changes (db/dbformat.h). */
+export const ChangeType = { Deletion: 0, Put: 1 } as const

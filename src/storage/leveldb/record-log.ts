@@ -109,7 +109,7 @@ export class RecordLogReader {
   }
 
   #complete(fragments: Buffer[]): void {
-    this.#records.push(Buffer.concat(fragments))
+    this.#records.push(fragments.length === 1 ? fragments[0]! : Buffer.concat(fragments))
     this.#fragments = undefined
   }
 

@@ -1,5 +1,5 @@
 import { maskedCrc32c } from './crc32c.ts'
-import { Cursor, FormatError } from './format.ts'
+import { type ChangeListener, ChangeType, Cursor, FormatError } from './format.ts'
 import type { TableEntry } from './files.ts'
 
 /** LevelDB's table format (doc/table_format.md): data blocks, filter, metaindex, index and footer, with no gaps. */
@@ -27,7 +27,12 @@ export type ReadRange = (offset: number, length: number) => Promise<Buffer>
  * between blocks, and that the first and last keys (including their sequence numbers) match the MANIFEST. Throws
  * FormatError.
  */
-export async function verifyTable(read: ReadRange, size: number, entry: TableEntry): Promise<void> {
+export async function verifyTable(
+  read: ReadRange,
+  size: number,
+  entry: TableEntry,
+  onChange?: ChangeListener,
+): Promise<void> {
   if (size !== entry.size) throw new FormatError(`it is ${size} bytes long instead of ${entry.size}`)
   if (size < FOOTER_SIZE) throw new FormatError('it is too short to be a table')
   const { metaindex, index } = footerOf(await read(size - FOOTER_SIZE, FOOTER_SIZE))
@@ -48,6 +53,7 @@ export async function verifyTable(read: ReadRange, size: number, entry: TableEnt
     for (const block of run) {
       const raw = part.subarray(block.offset - first.offset, endOf(block) - first.offset)
       checkBlock(raw, block.offset)
+      if (onChange !== undefined && !filters.includes(block)) reportChanges(contentOf(raw), onChange)
       if (block === blocks[0]) assertKey(firstKey(contentOf(raw)), entry.smallest, 'first')
       if (block === blocks[blocks.length - 1]) assertKey(lastKey(contentOf(raw)), entry.largest, 'last')
     }
@@ -118,6 +124,19 @@ function* entriesOf(content: Buffer): Generator<{ shared: number; suffix: Buffer
     const valueLength = cursor.uint()
     const suffix = cursor.take(unshared)
     yield { shared, suffix, value: cursor.take(valueLength) }
+  }
+}
+
+/** Reports copies of a data block's entries. Each key ends with a byte for its type, and seven for its sequence number. */
+function reportChanges(content: Buffer, onChange: ChangeListener): void {
+  let key = Buffer.alloc(0)
+  for (const { shared, suffix, value } of entriesOf(content)) {
+    if (shared > key.length) throw new FormatError('a key shares more bytes than the previous key has')
+    key = Buffer.concat([key.subarray(0, shared), suffix])
+    const end = key.length - 8
+    if (end < 0) throw new FormatError('a key is too short')
+    const sequence = Number(key.readBigUInt64LE(end) >> 8n)
+    onChange(key.subarray(0, end), key[end] === ChangeType.Put ? Buffer.from(value) : undefined, sequence)
   }
 }
 

@@ -7,11 +7,13 @@ import {
   readLiveFiles,
   readRecordLog,
   withFile,
+  withFileName,
   writeAheadPath,
   type LiveFiles,
   type Pace,
   type TableEntry,
 } from './files.ts'
+import { type ChangeListener, ChangeType, Cursor, FormatError } from './format.ts'
 import { verifyTable } from './table.ts'
 
 export interface VerifyOptions {
@@ -21,6 +23,8 @@ export interface VerifyOptions {
   readonly progress?: (bytes: number, totalBytes: number) => void
   /** Checks only the size of the tables whose keys all start with this byte. */
   readonly skipPrefix?: number | undefined
+  /** Receives the contents, in any order, and possibly more than once. */
+  readonly onChange?: ChangeListener
 }
 
 /** The number of files and bytes that were verified. */
@@ -70,12 +74,14 @@ class DatabaseVerifier {
   readonly #directory: string
   readonly #progress: NonNullable<VerifyOptions['progress']>
   readonly #pace: Pace
+  readonly #onChange: ChangeListener | undefined
   #files = 0
   #bytes = 0
   #totalBytes = 0
 
   constructor(directory: string, options: VerifyOptions) {
     this.#directory = directory
+    this.#onChange = options.onChange
     this.#progress = options.progress ?? (() => {})
     this.#pace = async (bytes) => {
       await options.pace?.(bytes)
@@ -122,6 +128,7 @@ class DatabaseVerifier {
             },
             size,
             entry,
+            this.#onChange,
           ),
         )
         this.#files++
@@ -141,6 +148,7 @@ class DatabaseVerifier {
   }
 
   async writeAhead(): Promise<void> {
+    const onChange = this.#onChange
     await this.#retryUntilStable(async () => {
       const { writeAhead, lastSequence } = await this.live()
       // The first batch may start before the end of the tables, but not after it. The remaining batches must be
@@ -149,7 +157,7 @@ class DatabaseVerifier {
       let torn: CorruptFileError | undefined
       for (const number of writeAhead) {
         const location = writeAheadPath(this.#directory, number)
-        const log = await readRecordLog(location, BATCH_HEADER_BYTES, this.#pace)
+        const log = await readRecordLog(location, onChange ? Infinity : BATCH_HEADER_BYTES, this.#pace)
         if (log.damage !== undefined) throw corruptionError(location, log.damage)
         for (const record of log.records) {
           if (torn !== undefined) throw torn
@@ -162,6 +170,7 @@ class DatabaseVerifier {
             )
           }
           next = sequence + record.readUInt32LE(8)
+          if (onChange !== undefined) withFileName(location, () => reportChanges(record, sequence, onChange))
         }
         if (log.torn !== undefined) torn = corruptionError(location, log.torn)
         this.#files++
@@ -185,5 +194,14 @@ class DatabaseVerifier {
         previousMessage = error.message
       }
     }
+  }
+}
+
+/** Reports the changes in a batch (db/write_batch.cc), which are numbered consecutively. */
+function reportChanges(batch: Buffer, sequence: number, onChange: ChangeListener): void {
+  for (const cursor = new Cursor(batch, BATCH_HEADER_BYTES); !cursor.done; sequence++) {
+    const type = cursor.uint()
+    if (type > ChangeType.Put) throw new FormatError(`a change has unknown type ${type}`)
+    onChange(cursor.bytes(), type === ChangeType.Put ? cursor.bytes() : undefined, sequence)
   }
 }

@@ -9,58 +9,57 @@ import {
   LOG_START,
 } from '../../raft/types.ts'
 import { concatEntries, decodeEntries } from '../../wire/log/entry.ts'
-import {
-  type HeldChanges,
-  decodeHeldWrites,
-  encodeHeldWrites,
-  type HeldRecord,
-} from '../../wire/exchange/fast-writes.ts'
+import type { HeldChanges } from '../../wire/exchange/fast-writes.ts'
 import type { LogState } from '../../wire/log/log-state.ts'
+import { pagesOf } from '../database-pages.ts'
 import { damaged } from '../disk-failure.ts'
-import type { Database, DatabaseBatch } from '../disk.ts'
-import { TrimPoints, keysBetween, nextTrimBatch, type TrimBatch } from './log-trimming.ts'
-import { readEntries, firstRows } from './log-reader.ts'
+import type { DatabaseBatch } from '../disk.ts'
+import type { Placement } from './extents.ts'
+import { countOf, readHeld, writeHeld } from './held-records.ts'
+import { readEntries, firstRows, keysBetween } from './log-reader.ts'
 import {
-  ENTRY_KEYS,
+  HELD_KEYS,
   indexKey,
+  indexOfKey,
   putEntries,
   readState,
   recordsBackFrom,
   stateRecord,
-  stripChecksum,
-  addChecksum,
 } from './log-records.ts'
 import { scanLog } from './log-recovery.ts'
 import type { LogStore, OpenLogOptions, RecoveredLog } from './log-store.ts'
 import { describeMismatch, sameHardState, type Mark } from './mark.ts'
 import { assertChained, mergeWrites } from './merge-writes.ts'
+import type { Segments } from './segments.ts'
+import { nextTrimBatch, Reclaimer, type TrimBatch } from './single-database.ts'
+import { TrimPoints } from './trim-points.ts'
 
-/**
- * After this many bytes have been trimmed, LevelDB is told to reclaim their space. Left to itself, it may keep
- * gigabytes: it only compacts key ranges that are written to, and trimmed entries sit in tables at the low end of the
- * key space.
- */
-const RECLAIM_BYTES = 128 * 1024 * 1024
-
-/** The database and the mark file of a log store. Closing the store closes both. */
+/** The databases and the mark file of a log store. Closing the store closes both. */
 export interface LevelLogStoreOptions {
-  readonly database: Database
+  readonly segments: Segments
   readonly mark: Mark
   /** The data directory, for error messages. */
   readonly path: string
 }
 
+/** What an append continues: the checksum of the last entry that stays, and the first record that it writes. */
+interface LogEnd {
+  readonly checksum: number
+  readonly from: LogIndex
+}
+
 /**
  * The Raft log, stored in LevelDB. Each append is one synced batch containing a record of the new entries (encoded
  * exactly as they are sent to peers), any truncation, and the log's state. The mark is written afterward. See
- * `log-records.ts` for the layout.
+ * `log-records.ts` for the layout, and `segments.ts` for which database gets the batch.
  *
  * Preallocated files, as in etcd, would sync faster, because syncing a growing file also writes its inode. A
  * prototype handled 25% more puts with 16 in flight, and no more with one. That does not justify a second log
  * implementation with its own recovery.
  */
 export class LevelLogStore implements LogStore {
-  readonly #database: Database
+  readonly #segments: Segments
+  readonly #reclaimer: Reclaimer
   readonly #mark: Mark
   readonly #path: string
   /** The state on disk; undefined until opened. */
@@ -76,9 +75,6 @@ export class LevelLogStore implements LogStore {
   /** The records that the next append deletes. */
   #trimBatch: TrimBatch | undefined
   #preparingTrim = false
-  /** Bytes trimmed since LevelDB was last told to reclaim space. */
-  #trimmedBytes = 0
-  #reclaiming = false
   /**
    * Incremented before and after each truncation. If it is even and unchanged across a read, no truncation
    * interfered.
@@ -86,7 +82,8 @@ export class LevelLogStore implements LogStore {
   #truncations = 0
 
   constructor(options: LevelLogStoreOptions) {
-    this.#database = options.database
+    this.#segments = options.segments
+    this.#reclaimer = new Reclaimer(options.segments.active)
     this.#mark = options.mark
     this.#path = options.path
   }
@@ -110,7 +107,7 @@ export class LevelLogStore implements LogStore {
       heldRecords: 0,
       boundary,
     }
-    await this.#database
+    await this.#segments.active
       .batch()
       .put(...stateRecord(state))
       .write({ sync: true })
@@ -119,7 +116,7 @@ export class LevelLogStore implements LogStore {
   }
 
   async open(options: OpenLogOptions): Promise<RecoveredLog> {
-    const state = readState(this.#database, this.#path)
+    const state = readState(this.#segments.active, this.#path)
     if (state === undefined) throw damaged(`The log in ${this.#path} has no state record`)
     if (this.#mark.newest === undefined) {
       throw damaged(`The mark in ${this.#path} is missing, or corrupt in both slots`)
@@ -127,7 +124,7 @@ export class LevelLogStore implements LogStore {
     const mismatch = describeMismatch(state, this.#mark.newest)
     if (mismatch !== undefined) throw damaged(`The log in ${this.#path} is behind its mark: ${mismatch}`)
     this.#trimPoints = new TrimPoints(options.trimStepBytes)
-    const found = await scanLog(this.#database, this.#path, state, {
+    const found = await scanLog(this.#segments.entries, this.#path, state, {
       ...options,
       onRecord: (last, bytes) => this.#trimPoints.added(last, bytes),
     })
@@ -138,7 +135,8 @@ export class LevelLogStore implements LogStore {
       this.#configurations.push(state.membershipIndex)
     const { currentTerm, votedFor, abstainsMs, stateDirectory } = state
     const hardState = { currentTerm, votedFor, ...(abstainsMs > 0 && { abstainsMs }) }
-    const held = await readHeld(this.#database, this.#path, state.heldRecords)
+    const held = await readHeld(this.#segments.active, this.#path, state.heldRecords)
+    await this.#segments.verified()
     return { ...found, hardState, stateDirectory, held }
   }
 
@@ -187,7 +185,7 @@ export class LevelLogStore implements LogStore {
     const last = Math.min(upTo, lastIndex)
     if (from <= last && from > boundary.index) {
       try {
-        return await readEntries(this.#database, this.#path, boundary, { from, upTo: last, maxBytes })
+        return await readEntries(this.#segments.entries, this.#path, boundary, { from, upTo: last, maxBytes })
       } catch (error) {
         if (truncations === this.#truncations && truncations % 2 === 0) {
           // The entry before `from` may have just been trimmed.
@@ -227,7 +225,7 @@ export class LevelLogStore implements LogStore {
   }
 
   async close(): Promise<void> {
-    await this.#database.close()
+    await this.#segments.close()
     await this.#mark.close()
   }
 
@@ -242,7 +240,12 @@ export class LevelLogStore implements LogStore {
       return
     }
     this.#preparingTrim = true
-    nextTrimBatch(this.#database, boundary.index + 1, candidates).then(
+    const { active, isSingle } = this.#segments
+    // A segment is removed as a whole, once the boundary has passed it.
+    const finding = isSingle
+      ? nextTrimBatch(active, boundary.index + 1, candidates)
+      : Promise.resolve({ keys: [], boundary: candidates.at(-1)! })
+    finding.then(
       (trimBatch) => {
         this.#preparingTrim = false
         // The log may have been reset in the meantime.
@@ -265,13 +268,13 @@ export class LevelLogStore implements LogStore {
     const trimBatch = this.#trimBatch
     const boundary = trimBatch?.boundary ?? state.boundary
     const truncates = first !== undefined && first.index <= state.lastIndex
-    const batch = this.#database.batch()
-    let previousChecksum = state.lastChecksum
+    const batch = this.#segments.mustRotate() ? await this.#rotate(state) : this.#segments.active.batch()
+    let end: LogEnd = { checksum: state.lastChecksum, from: state.lastIndex + 1 }
     if (truncates) {
       this.#truncations++
-      previousChecksum = await this.#truncate(batch, first.index, state.boundary)
+      end = await this.#truncate(batch, first.index, state.boundary)
     }
-    if (first !== undefined) assertChained(first, previousChecksum)
+    if (first !== undefined) assertChained(first, end.checksum)
     for (const key of trimBatch?.keys ?? []) batch.del(key)
     const configurations = this.#configurationsWith(entries)
     const last = entries[entries.length - 1]
@@ -286,10 +289,12 @@ export class LevelLogStore implements LogStore {
       lastChecksum: last?.checksum ?? state.lastChecksum,
       membershipIndex: configurations[configurations.length - 1] ?? 0,
       stateDirectory: state.stateDirectory,
-      heldRecords: writeHeld(batch, held, state.heldRecords),
+      heldRecords: state.heldRecords + (held === undefined ? 0 : countOf(held)),
       boundary,
     }
-    const bytes = await this.#commit(batch, state, next, entries)
+    const heldBytes = held === undefined ? 0 : writeHeld(batch, held)
+    const placement = { firstIndex: next.firstIndex, from: end.from }
+    const bytes = await this.#commit(batch, next, placement, entries, heldBytes)
     this.#configurations = configurations
     if (truncates) {
       this.#trimPoints.truncated(first.index)
@@ -307,15 +312,16 @@ export class LevelLogStore implements LogStore {
   #recordTrim(upTo: LogIndex): void {
     const bytesBefore = this.#trimPoints.bytes
     this.#trimPoints.trimmed(upTo)
-    this.#trimmedBytes += bytesBefore - this.#trimPoints.bytes
-    if (this.#trimmedBytes < RECLAIM_BYTES || this.#reclaiming) return
-    this.#trimmedBytes = 0
-    this.#reclaiming = true
-    const done = (): void => {
-      this.#reclaiming = false
-    }
-    // A failure here only wastes space. If the disk is failing, so will the next append.
-    this.#database.compactRange(ENTRY_KEYS.gte, indexKey(upTo)).then(done, done)
+    if (this.#segments.isSingle) this.#reclaimer.trimmed(upTo, bytesBefore - this.#trimPoints.bytes)
+  }
+
+  /** Returns the first batch of the next segment, with a copy of the held writes. */
+  async #rotate({ heldRecords }: LogState): Promise<DatabaseBatch> {
+    const batch = await this.#segments.rotate()
+    if (heldRecords > 0)
+      for await (const page of pagesOf(this.#segments.active, HELD_KEYS))
+        for (const [key, value] of page) batch.put(key, value)
+    return batch
   }
 
   /**
@@ -324,15 +330,18 @@ export class LevelLogStore implements LogStore {
    */
   async #commit(
     batch: DatabaseBatch,
-    state: LogState,
     next: LogState,
+    placement: Placement,
     entries: readonly LogEntry[] = [],
+    heldBytes = 0,
   ): Promise<number> {
+    const extents = this.#segments.place(batch, placement)
     batch.put(...stateRecord(next))
     // The entries come last, because anything after them would make LevelDB copy them to a larger buffer.
     const bytes = putEntries(batch, entries)
     await batch.write({ sync: true })
-    if (!sameHardState(state, next)) {
+    this.#segments.written(extents, bytes + heldBytes)
+    if (!sameHardState(this.#state!, next)) {
       this.#mark.write(next)
       await this.#mark.sync()
     }
@@ -349,16 +358,16 @@ export class LevelLogStore implements LogStore {
       )
     }
     this.#truncations++
-    const batch = this.#database.batch()
+    const batch = this.#segments.active.batch()
     const obsoleteKeys = await keysBetween(
-      this.#database,
+      this.#segments.active,
       1,
       keepSuffix ? boundary.index : Number.MAX_SAFE_INTEGER,
     )
     for (const key of obsoleteKeys) batch.del(key)
-    if (keepSuffix) await this.#keepSuffix(batch, boundary)
+    const splitUpTo = keepSuffix ? await this.#keepSuffix(batch, boundary) : undefined
     const kept = this.#configurations.filter((index) => index <= boundary.index || keepSuffix)
-    await this.#commit(batch, state, {
+    const next = {
       ...state,
       batchNumber: state.batchNumber + 1,
       currentTerm: hardState.currentTerm,
@@ -370,7 +379,8 @@ export class LevelLogStore implements LogStore {
       membershipIndex: kept[kept.length - 1] ?? 0,
       stateDirectory: directory,
       boundary,
-    })
+    }
+    await this.#commit(batch, next, { firstIndex: next.firstIndex, from: next.lastIndex + 1, splitUpTo })
     this.#configurations = kept
     this.#trimBatch = this.#trimTarget = undefined
     this.#recordTrim(boundary.index)
@@ -378,9 +388,12 @@ export class LevelLogStore implements LogStore {
     this.#truncations++
   }
 
-  /** Splits the record that contains the boundary, moving the entries after the boundary into their own record. */
-  async #keepSuffix(batch: DatabaseBatch, boundary: LogPosition): Promise<void> {
-    const [record] = await firstRows(this.#database, recordsBackFrom(boundary.index), 1)
+  /**
+   * Splits the record that contains the boundary, moving the entries after the boundary into their own record. Returns
+   * the last of them, if there are any.
+   */
+  async #keepSuffix(batch: DatabaseBatch, boundary: LogPosition): Promise<LogIndex | undefined> {
+    const [record] = await firstRows(this.#segments.entries, recordsBackFrom(boundary.index), 1)
     const entries = record === undefined ? [] : decodeEntries(record[1], undefined)
     const at = entries.findIndex(({ index }) => index === boundary.index)
     const boundaryEntry = entries[at]
@@ -393,33 +406,26 @@ export class LevelLogStore implements LogStore {
     }
     const rest = entries.slice(at + 1)
     if (rest.length > 0) batch.put(indexKey(boundary.index + 1), concatEntries(rest))
+    return rest.at(-1)?.index
   }
 
   /**
    * Removes the entries starting at `from`, by deleting the later records and shortening the one that contains
-   * `from`. Returns the checksum of the last remaining entry.
+   * `from`. In closed segments, the new extents hide them instead.
    */
-  async #truncate(batch: DatabaseBatch, from: LogIndex, boundary: LogPosition): Promise<number> {
-    const iterator = this.#database.iterator({ ...ENTRY_KEYS, gte: indexKey(from) })
-    try {
-      for (;;) {
-        const records = await iterator.nextv(1000)
-        if (records.length === 0) break
-        for (const [laterKey] of records) batch.del(laterKey)
-      }
-    } finally {
-      await iterator.close()
-    }
-    if (from - 1 === boundary.index) return boundary.checksum
-    const [record] = await firstRows(this.#database, recordsBackFrom(from - 1), 1)
+  async #truncate(batch: DatabaseBatch, from: LogIndex, boundary: LogPosition): Promise<LogEnd> {
+    for (const key of await keysBetween(this.#segments.active, from, Number.MAX_SAFE_INTEGER)) batch.del(key)
+    if (from - 1 === boundary.index) return { checksum: boundary.checksum, from }
+    const [record] = await firstRows(this.#segments.entries, recordsBackFrom(from - 1), 1)
     const entries = record === undefined ? [] : decodeEntries(record[1], undefined)
     const remaining = entries.filter((entry) => entry.index < from)
     const last = remaining[remaining.length - 1]
     if (record === undefined || last?.index !== from - 1) {
       throw damaged(`The log in ${this.#path}: entry ${from - 1} is missing`)
     }
-    if (remaining.length < entries.length) batch.put(record[0], concatEntries(remaining))
-    return last.checksum
+    if (remaining.length === entries.length) return { checksum: last.checksum, from }
+    batch.put(record[0], concatEntries(remaining))
+    return { checksum: last.checksum, from: indexOfKey(record[0]) }
   }
 
   #configurationsWith(entries: readonly LogEntry[]): LogIndex[] {
@@ -435,55 +441,4 @@ export class LevelLogStore implements LogStore {
     if (this.#state === undefined) throw new BrokenInvariantError('The log is not open')
     return this.#state
   }
-}
-
-/** The key range of the held-write records, which sort before the entry records (see `log-records.ts`). */
-const HELD_KEYS = { gte: indexKey(0), lt: indexKey(1) } as const
-
-const ID_BYTES = 6
-
-function heldKey(id: number): Uint8Array {
-  const key = Buffer.alloc(HELD_KEYS.gte.length + ID_BYTES)
-  key.writeUIntBE(id, HELD_KEYS.gte.length, ID_BYTES)
-  return key
-}
-
-/** Adds the changes to the held writes to a batch. Returns the resulting number of records. */
-function writeHeld(batch: DatabaseBatch, held: HeldChanges | undefined, count: number): number {
-  if (held === undefined) return count
-  const { added, removed } = held
-  for (const id of removed) batch.del(heldKey(id))
-  if (added === undefined) return count - removed.length
-  batch.put(heldKey(added.id), addChecksum(encodeHeldWrites(added.writes)))
-  return count + 1 - removed.length
-}
-
-/**
- * Reads all held writes, in order. Throws DamagedDataError if a record is corrupt or there are not exactly `count`
- * records.
- */
-async function readHeld(database: Database, path: string, count: number): Promise<HeldRecord[]> {
-  const found: HeldRecord[] = []
-  const iterator = database.iterator(HELD_KEYS)
-  try {
-    for (;;) {
-      const page = await iterator.nextv(1000)
-      if (page.length === 0) break
-      for (const [key, value] of page) found.push(decodeHeldRecord(path, key, value))
-    }
-  } finally {
-    await iterator.close()
-  }
-  if (found.length === count) return found
-  throw damaged(
-    `The log in ${path} has ${found.length} records of held writes, but ${count} had been written`,
-  )
-}
-
-function decodeHeldRecord(path: string, key: Uint8Array, value: Uint8Array): HeldRecord {
-  const encoded = stripChecksum(value)
-  if (encoded === undefined)
-    throw damaged(`The log in ${path}: a record of held writes has a checksum mismatch`)
-  const id = Buffer.from(key).readUIntBE(HELD_KEYS.gte.length, ID_BYTES)
-  return { id, writes: decodeHeldWrites(encoded) }
 }

@@ -7,6 +7,9 @@ import type { Database, DatabaseRange } from '../disk.ts'
 import { indexKey, indexOfKey, recordsBackFrom } from './log-records.ts'
 import { positionOf } from './merge-writes.ts'
 
+/** The log's entry records, in one database or several. */
+export type EntryRecords = Pick<Database, 'iterator'>
+
 /** A range of entries to read: as many as fit in `maxBytes`, but at least one. */
 export interface EntryRange {
   readonly from: LogIndex
@@ -20,7 +23,7 @@ export interface EntryRange {
  * boundary.
  */
 export async function readEntries(
-  database: Database,
+  database: EntryRecords,
   path: string,
   boundary: LogPosition,
   request: EntryRange,
@@ -112,7 +115,7 @@ class EntryCollector {
 
 /** Finds the record that contains the entry before `from`, and the checksum of the last entry before that record. */
 async function recordBefore(
-  database: Database,
+  database: EntryRecords,
   path: string,
   boundary: LogPosition,
   from: LogIndex,
@@ -134,7 +137,7 @@ function lastChecksum(record: Uint8Array): number {
 
 /** Returns up to `count` rows from the start of a range. */
 export async function firstRows(
-  database: Database,
+  database: EntryRecords,
   range: DatabaseRange,
   count: number,
 ): Promise<[Uint8Array, Uint8Array][]> {
@@ -150,4 +153,26 @@ export async function firstRows(
     await iterator.close()
   }
   return rows
+}
+
+/**
+ * Finds the keys of up to `limit` records whose first index is between `from` and `upTo`. Does not read the entries.
+ */
+export async function keysBetween(
+  database: EntryRecords,
+  from: LogIndex,
+  upTo: LogIndex,
+  limit = Infinity,
+): Promise<Uint8Array[]> {
+  const keys: Uint8Array[] = []
+  const iterator = database.iterator({ gte: indexKey(from), lte: indexKey(upTo), limit, keysOnly: true })
+  try {
+    for (;;) {
+      const page = await iterator.nextv(1000)
+      if (page.length === 0) return keys
+      for (const [key] of page) keys.push(key)
+    }
+  } finally {
+    await iterator.close()
+  }
 }

@@ -6,16 +6,17 @@ import { damaged } from '../disk-failure.ts'
 import type { Database, DatabaseBatch, DatabaseRange } from '../disk.ts'
 
 /**
- * The layout of the log's database. The first record holds the log's state: a four-byte CRC32, then a LogState
- * message. Next come the writes that the node holds for its leader, and then the entry records, each keyed by the
- * index of its first entry.
+ * The layout of each of the log's databases. The first record holds the log's state: a four-byte CRC32, then a LogState
+ * message. In a segment, the list of extents follows. Next come the writes that the node holds for its leader, and
+ * then the entry records, each keyed by the index of its first entry.
  *
  * Nothing may sort after the entries. Otherwise LevelDB would merge the table with the newest entries into each new
  * table, writing them all a second time.
  */
 
-/** Sorts before all index keys, which are longer. */
+/** These sort before all index keys, which are longer. */
 export const STATE_KEY: Uint8Array = Uint8Array.of(0)
+export const EXTENTS_KEY: Uint8Array = Uint8Array.of(0, 0)
 
 /** The maximum record size, unless a single entry is larger. It keeps single-entry reads small. */
 const MAX_RECORD_BYTES = 256 * 1024
@@ -37,6 +38,9 @@ export function indexOfKey(key: Uint8Array): LogIndex {
 
 /** The key range that contains exactly the entry records. */
 export const ENTRY_KEYS = { gte: indexKey(1), lt: Uint8Array.of(1) } as const
+
+/** The key range of the held-write records. */
+export const HELD_KEYS = { gte: indexKey(0), lt: indexKey(1) } as const
 
 /** The range of records that start at or before `index`, in reverse order. */
 export function recordsBackFrom(index: LogIndex): DatabaseRange {

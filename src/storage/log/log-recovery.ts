@@ -7,7 +7,7 @@ import { decodeEntries, UnknownKindError } from '../../wire/log/entry.ts'
 import type { LogState } from '../../wire/log/log-state.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'
 import { damaged } from '../disk-failure.ts'
-import type { Database } from '../disk.ts'
+import type { EntryRecords } from './log-reader.ts'
 import { ENTRY_KEYS, indexOfKey } from './log-records.ts'
 import type { OpenLogOptions, RecoveredLog } from './log-store.ts'
 import { positionOf } from './merge-writes.ts'
@@ -34,7 +34,7 @@ export type LogScan = Omit<RecoveredLog, 'hardState' | 'stateDirectory' | 'held'
  * WrongDirectoryError if a newer version has written to it.
  */
 export async function scanLog(
-  database: Database,
+  database: EntryRecords,
   path: string,
   state: LogState,
   options: ScanOptions,

@@ -4,7 +4,7 @@ import { FORMAT_WITH_PACKS, formatOf, META_KEY } from '../../kv/layout.ts'
 import { EntryKind, type LogPosition } from '../../raft/types.ts'
 import { concatEntries, decodeEntries } from '../../wire/log/entry.ts'
 import type { LogState } from '../../wire/log/log-state.ts'
-import { LOG, LOG_OPTIONS } from '../data-directory.ts'
+import { LOG, LOG_OPTIONS } from '../log/segment-files.ts'
 import { damaged } from '../disk-failure.ts'
 import type { Database, DatabaseBatch, Disk } from '../disk.ts'
 import {

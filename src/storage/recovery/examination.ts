@@ -2,7 +2,7 @@ import type { Clock } from '../../common/clock.ts'
 import { DamagedDataError, WrongDirectoryError, type OlderCopyError } from '../../common/errors.ts'
 import { KvStateMachine } from '../../kv/state-machine.ts'
 import { LOG_START, type LogPosition, type NodeId } from '../../raft/types.ts'
-import { checkAnchor, LOG, LOG_OPTIONS } from '../data-directory.ts'
+import { checkAnchor } from '../data-directory.ts'
 import { damaged } from '../disk-failure.ts'
 import type { Database, Disk } from '../disk.ts'
 import { randomIncarnation, inspectIdentity, type DirectoryIdentity } from '../identity.ts'
@@ -11,6 +11,8 @@ import { LevelStateStore } from '../state/level-state-store.ts'
 import { readState } from '../log/log-records.ts'
 import type { LogStore, RecoveredLog } from '../log/log-store.ts'
 import { Mark } from '../log/mark.ts'
+import { LOG } from '../log/segment-files.ts'
+import { Segments } from '../log/segments.ts'
 import { PeersFile } from '../peers-file.ts'
 import { readVerdict } from '../verdict-file.ts'
 import { StartsFile } from '../starts-file.ts'
@@ -60,17 +62,17 @@ export async function examine(disk: Disk, clock: Clock, options = { former: fals
   let identity: DirectoryIdentity | undefined
   try {
     identity = await inspectIdentity(disk, options)
-    const database = await disk.openDatabase(LOG, { ...LOG_OPTIONS, createIfMissing: false })
-    opened.unshift(database)
+    const segments = await Segments.open(disk)
+    opened.unshift(segments)
     if ((await Mark.read(disk)) === undefined) {
       throw damaged(`The mark in ${disk.path} is missing, or corrupt in both slots`)
     }
     const mark = await Mark.open(disk)
-    const store = new LevelLogStore({ database, mark, path: disk.path })
+    const store = new LevelLogStore({ segments, mark, path: disk.path })
     opened.splice(0, 1, store)
     await (await PeersFile.open(disk)).close()
     const { leftBehind } = await StartsFile.open(disk, randomIncarnation)
-    const state = await examineState(disk, clock, database)
+    const state = await examineState(disk, clock, segments.active)
     const recovered = await store.open({ tailBytes: 0, anchorIndex: state.applied.index })
     const stateError = state.error ?? anchorMismatch(state.applied, recovered, disk.path)
     const damage = stateError && { part: 'state' as const, error: stateError }

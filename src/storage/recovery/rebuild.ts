@@ -6,7 +6,7 @@ import { LevelStateStore } from '../state/level-state-store.ts'
 import type { LogStore, RecoveredLog } from '../log/log-store.ts'
 import type { NodeDisk } from '../node-disk.ts'
 import { createSnapshotBuilder } from '../snapshot/builder.ts'
-import { LOG } from '../data-directory.ts'
+import { segmentName, segmentsIn } from '../log/segment-files.ts'
 import { randomIncarnation } from '../identity.ts'
 import { StartsFile } from '../starts-file.ts'
 import { clearVerdict } from '../verdict-file.ts'
@@ -134,9 +134,11 @@ export async function rejoin(
   clock: Clock,
   rebuild: (log: IntactLog) => Promise<string | undefined>,
 ): Promise<readonly string[]> {
-  const log = await disk.copyAside(LOG)
+  const copies: string[] = []
   let state: string | undefined
   try {
+    for (const segment of segmentsIn(await disk.list()))
+      copies.push(await disk.copyAside(segmentName(segment)))
     const examination = await examine(disk, clock)
     try {
       state = await rebuild(examination.log!)
@@ -144,10 +146,10 @@ export async function rejoin(
       await examination.close()
     }
   } catch (error) {
-    await disk.removeDatabase(log)
+    for (const copy of copies) await disk.removeDatabase(copy)
     throw error
   }
   await (await StartsFile.open(disk, randomIncarnation)).forgetPeers()
   await clearVerdict(disk)
-  return state === undefined ? [log] : [log, state]
+  return state === undefined ? copies : [...copies, state]
 }

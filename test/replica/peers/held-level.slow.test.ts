@@ -88,6 +88,7 @@ describe('--max-feature-level', () => {
         ['incr', 'seats', '--max', '5'],
         ['transaction', '{"if":[{"key":"seats","value":0}]}'],
       ],
+      Segments: [],
     }
     for (const command of Object.values(commands).flat())
       for (const { clientAddress } of [n1, n2]) {

@@ -1,6 +1,4 @@
 import type { LogIndex, LogPosition } from '../../raft/types.ts'
-import type { Database } from '../disk.ts'
-import { indexKey, indexOfKey } from './log-records.ts'
 
 /**
  * The approximate distance between trim points, in bytes of entries. It is also the smallest amount that is trimmed.
@@ -8,11 +6,10 @@ import { indexKey, indexOfKey } from './log-records.ts'
 export const TRIM_STEP_BYTES = 256 * 1024
 
 /**
- * The maximum number of trim points that one batch spans, and the maximum number of records in a batch that spans
- * more than one. Only every other append deletes a batch, and a single append may add several trim points.
+ * The maximum number of trim points that one batch spans. Only every other append trims, and a single append may add
+ * several trim points.
  */
 const MAX_BATCH_POINTS = 64
-const MAX_BATCH_RECORDS = 1000
 
 interface TrimPoint {
   readonly position: LogPosition
@@ -73,55 +70,5 @@ export class TrimPoints {
   next(upTo: LogIndex): readonly LogPosition[] {
     const candidates = this.#points.slice(0, MAX_BATCH_POINTS).map(({ position }) => position)
     return candidates.filter(({ index }) => index <= upTo)
-  }
-}
-
-/** Complete records at the start of the log that are deleted together. */
-export interface TrimBatch {
-  readonly keys: readonly Uint8Array[]
-  /** The last entry in these records. */
-  readonly boundary: LogPosition
-}
-
-/**
- * Finds the next batch to trim, which starts at entry `from`.
- *
- * @param candidates the trim points at which it may end, in order; at least one
- */
-export async function nextTrimBatch(
-  database: Database,
-  from: LogIndex,
-  candidates: readonly LogPosition[],
-): Promise<TrimBatch> {
-  const last = candidates.at(-1)!
-  const keys = await keysBetween(database, from, last.index, MAX_BATCH_RECORDS)
-  if (keys.length < MAX_BATCH_RECORDS) return { keys, boundary: last }
-  const lastRecordIndex = indexOfKey(keys.at(-1)!)
-  const boundary = candidates.findLast(({ index }) => index < lastRecordIndex)
-  if (boundary !== undefined)
-    return { keys: keys.filter((key) => indexOfKey(key) <= boundary.index), boundary }
-  const first = candidates[0]!
-  return { keys: await keysBetween(database, from, first.index), boundary: first }
-}
-
-/**
- * Finds the keys of up to `limit` records whose first index is between `from` and `upTo`. Does not read the entries.
- */
-export async function keysBetween(
-  database: Database,
-  from: LogIndex,
-  upTo: LogIndex,
-  limit = Infinity,
-): Promise<Uint8Array[]> {
-  const keys: Uint8Array[] = []
-  const iterator = database.iterator({ gte: indexKey(from), lte: indexKey(upTo), limit, keysOnly: true })
-  try {
-    for (;;) {
-      const page = await iterator.nextv(1000)
-      if (page.length === 0) return keys
-      for (const [key] of page) keys.push(key)
-    }
-  } finally {
-    await iterator.close()
   }
 }

@@ -1,0 +1,29 @@
+import type { Row } from '../disk.ts'
+import { verifyDatabase } from './verify.ts'
+
+interface Version {
+  readonly key: Buffer
+  readonly value: Buffer | undefined
+  readonly sequence: number
+}
+
+/**
+ * Returns the records of a closed database, in order, as a by-product of verifying its files. LevelDB has no read-only
+ * mode: to open a database, it rewrites the write-ahead file as a table, which takes several syncs and as much space.
+ */
+export async function readDatabase(directory: string): Promise<Row[]> {
+  // By the key as Latin-1, which sorts like the bytes.
+  const newest = new Map<string, Version>()
+  await verifyDatabase(directory, {
+    onChange(key, value, sequence) {
+      const text = key.toString('latin1')
+      if (sequence > (newest.get(text)?.sequence ?? -1)) newest.set(text, { key, value, sequence })
+    },
+  })
+  const rows: Row[] = []
+  for (const text of [...newest.keys()].sort()) {
+    const { key, value } = newest.get(text)!
+    if (value !== undefined) rows.push([key, value])
+  }
+  return rows
+}
