@@ -1,10 +1,11 @@
-import { Command, CommanderError, Help } from 'commander'
+import { Command, CommanderError } from 'commander'
 import { formatBuild } from './build.ts'
 import { commandNameIn, expandAliases, normalizeArgs, placeAfter } from './command-line.ts'
 import { type CliContext, type Invocation, writeRaw } from './context.ts'
 import { examplesOf, fullNameOf } from './examples.ts'
 import { ExitCode, explain, formatFailure } from './failure.ts'
 import { addGlobalOptions } from './global-options.ts'
+import { EXIT_CODES, HELP } from './help.ts'
 import { warn } from './mistakes.ts'
 import { checkUserCommand } from './user-command.ts'
 
@@ -12,16 +13,6 @@ export type AddCommand = (program: Command, invocation: Invocation) => void
 
 /** Command loaders by name. Each module is loaded lazily, so that `balsa get` starts quickly. */
 export type Commands = Readonly<Record<string, () => Promise<AddCommand>>>
-
-const EXAMPLES = `
-Examples:
-  balsa cluster start                 three nodes on this machine
-  balsa put greeting hello            balsa get greeting
-  balsa cas greeting hello goodbye    balsa delete greeting
-  echo hello | balsa put greeting -   balsa status
-
-Exit codes: 0 success, 1 not found or condition not met, 2 usage error,
-3 unavailable, timed out or outcome unknown. For nodes, see \`balsa help serve\`.`
 
 /**
  * Runs the program.
@@ -83,9 +74,9 @@ export function newProgram({ stdout, stderr, version, buildCommit }: CliContext)
     .version(formatBuild({ version, buildCommit }))
     .commandsGroup('Help:')
     .helpCommand('help [command]', 'show help for a command')
-    .configureHelp({ showGlobalOptions: true, subcommandTerm, subcommandDescription })
+    .configureHelp(HELP)
     .showSuggestionAfterError()
-    .addHelpText('after', EXAMPLES)
+    .addHelpText('after', EXIT_CODES)
     .addHelpText('afterAll', ({ command }) => examplesOf(command))
     .exitOverride()
     .configureOutput({
@@ -96,21 +87,6 @@ export function newProgram({ stdout, stderr, version, buildCommit }: CliContext)
     })
   addGlobalOptions(program)
   return program
-}
-
-/** With a longer term, the descriptions would not fit in 80 columns. */
-const MAX_TERM_LENGTH = 29
-
-/** The top-level list shows only command names, so that most entries fit on one line. */
-function subcommandTerm(command: Command): string {
-  if (!command.parent?.parent) return command.name()
-  const term = new Help().subcommandTerm(command)
-  return term.length > MAX_TERM_LENGTH ? `${command.name()} ...` : term
-}
-
-/** In the top-level list, the text after a semicolon is omitted. It appears in the command's own help. */
-function subcommandDescription(command: Command): string {
-  return command.parent?.parent ? command.description() : command.description().split(';')[0]!
 }
 
 function isHelp({ code }: CommanderError): boolean {

@@ -320,6 +320,20 @@ describe('balsa cas', () => {
 })
 
 describe('global options', () => {
+  it('come after the commands in the help, and are not repeated for each', async () => {
+    const helpOf = async (...args: string[]) => {
+      const world = fakeWorld()
+      assert.equal(await world.run(...args, '--help'), 0)
+      return world.stdout.text
+    }
+    const text = await helpOf()
+    const firstScreen = text.split('\n', 24).join('\n')
+    for (const command of ['cluster start', 'status', 'put', 'get', 'watch', 'lock'])
+      assert.ok(firstScreen.includes(`  balsa ${command} `), command)
+    assert.match(text, /\n {2}maelstrom .*\n {2}--endpoints /s)
+    assert.doesNotMatch(await helpOf('put'), /--tls-ca/)
+  })
+
   const given = ['--endpoints', 'a:1,b:2', '--timeout', '250ms', '--consistency', 'stale', '--json']
   for (const [where, args] of [
     ['before', [...given, 'get', 'k']],
