@@ -98,12 +98,13 @@ export function escapeHtml(plain: string): string {
   return plain.replace(/[&<>"]/g, (character) => `&#${character.charCodeAt(0)};`)
 }
 
-function text(x: number, y: number, content: string, attributes = ''): string {
+export function text(x: number, y: number, content: string, attributes = ''): string {
   return `<text x="${round(x)}" y="${round(y)}" ${attributes}>${escapeHtml(content)}</text>`
 }
 
-function rule(x1: number, y1: number, x2: number, y2: number, color: string): string {
-  return `<line x1="${round(x1)}" y1="${round(y1)}" x2="${round(x2)}" y2="${round(y2)}" stroke="${color}"/>`
+export function rule(x1: number, y1: number, x2: number, y2: number, color: string, width = 1): string {
+  const ends = `x1="${round(x1)}" y1="${round(y1)}" x2="${round(x2)}" y2="${round(y2)}"`
+  return `<line ${ends} stroke="${color}" stroke-width="${width}"/>`
 }
 
 function round(value: number): number {

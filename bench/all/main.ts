@@ -1,6 +1,6 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, statfsSync } from 'node:fs'
-import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { availableParallelism, cpus, tmpdir, totalmem } from 'node:os'
 import { join, resolve } from 'node:path'
 import { Command } from 'commander'
@@ -8,11 +8,10 @@ import { provide } from '../../scripts/checks/needs.mjs'
 import { canDropPackets } from '../clusters/packet-loss.ts'
 import { checkPrerequisites, PROGRAMS } from '../etcd/preconditions.ts'
 import { listOf, oneOf } from '../option-parsers.ts'
-import { formatted, missingBlocks, type Origin, withSection } from './page.ts'
+import { formatted, missingBlocks, type Origin, PAGES, readPages, withSection, writePages } from './page.ts'
 import { Programs, ROOT } from './programs.ts'
 import { type Measurement, type Section, SECTIONS } from './sections.ts'
 
-const PAGE = 'docs/performance.md'
 const OUTPUT_DIR = '.cache/bench'
 
 /** Git pathspecs for everything but the documentation. */
@@ -34,7 +33,7 @@ interface Options {
 
 const program = new Command('npm run bench -- all')
   .description(
-    `Measure every figure of ${PAGE}, and rewrite its tables. This takes about ` +
+    `Measure every figure of ${PAGES.join(' and ')}, and rewrite their tables. This takes about ` +
       `${Math.round(secondsOf(SECTIONS) / 60)} minutes, and requires an idle Linux machine. It installs the tools that it lacks; see bench/README.md.`,
   )
   .option('--only <list>', `sections to measure, of ${NAMES.join(', ')}`, listOf(oneOf(NAMES)))
@@ -67,7 +66,7 @@ async function main(options: Options): Promise<void> {
       if (measured.failedRows?.length)
         throw new Error(`the table shows that Balsa failed in ${measured.failedRows.join(', ')}`)
       unfinished.delete(section.name)
-      log(`${section.name}: ${options.quick ? 'done' : `saved in ${PAGE}`}`)
+      log(`${section.name}: ${options.quick ? 'done' : 'saved'}`)
     } catch (error) {
       log(`${section.name}: FAILED: ${error instanceof Error ? error.message : String(error)}`)
     }
@@ -95,8 +94,8 @@ async function problemsOf(sections: readonly Section[], { dir, quick }: Options)
   const changes = quick ? '' : git('status', '--porcelain', '--untracked-files=normal', '--', ...CODE)
   if (changes !== '')
     problems.push(`The page names the commit that it measures. Commit these changes first:\n${changes}`)
-  for (const name of missingBlocks(await readFile(join(ROOT, PAGE), 'utf8'), NAMES))
-    problems.push(`${PAGE} needs the markers <!--${name}--> and <!--/${name}-->.`)
+  for (const name of missingBlocks(await readPages(ROOT), NAMES))
+    problems.push(`${PAGES.join(' or ')} needs the markers <!--${name}--> and <!--/${name}-->.`)
   return problems.filter((problem) => problem !== undefined)
 }
 
@@ -134,13 +133,13 @@ async function measure(section: Section, options: Options, signal: AbortSignal):
 }
 
 async function save(name: string, measured: Measurement, origin: Origin, { quick }: Options): Promise<void> {
-  const { markdown } = measured
-  const file = join(ROOT, PAGE)
-  console.log(`\n${await formatted(markdown, file)}`)
-  // Read the page each time, because its prose may be edited during the run.
-  const page = withSection(await readFile(file, 'utf8'), { name, markdown }, origin, hardware())
+  const { chart, markdown } = measured
+  console.log(`\n${await formatted(markdown, 'table.md')}`)
+  // Read the pages each time, because their prose may be edited during the run.
+  const pages = withSection(await readPages(ROOT), { name, markdown }, origin, hardware())
   if (quick) return
-  await writeFile(file, await formatted(page, file))
+  await writePages(ROOT, pages)
+  if (chart !== undefined) await writeFile(join(ROOT, 'docs', `${name}.svg`), chart)
 }
 
 function hardware(): string {

@@ -1,4 +1,11 @@
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { format, resolveConfig } from 'prettier'
+
+/** The blocks are spread over these pages, which are read as one, so that they share a stamp. */
+export const PAGES = ['docs/performance.md', 'docs/measurements.md']
+
+const PAGE_BREAK = '\f'
 
 /** What a section was measured with. */
 export interface Origin {
@@ -12,6 +19,17 @@ const STAMP = 'measured'
 
 /** Matches `<!--NAME-->…<!--/NAME-->`. While sections differ in origin, the first marker is `<!--NAME:COMMIT:NODE-->`. */
 const BLOCK = /<!--([a-z]+)(?::(\w+):(\S+?))?-->(.*?)<!--\/\1-->/gs
+
+export async function readPages(root: string): Promise<string> {
+  return (await Promise.all(PAGES.map((page) => readFile(join(root, page), 'utf8')))).join(PAGE_BREAK)
+}
+
+export async function writePages(root: string, pages: string): Promise<void> {
+  for (const [i, text] of pages.split(PAGE_BREAK).entries()) {
+    const file = join(root, PAGES[i]!)
+    await writeFile(file, await formatted(text, file))
+  }
+}
 
 /** Returns the blocks that the page lacks, of those that are needed to save these sections. */
 export function missingBlocks(page: string, sections: readonly string[]): string[] {

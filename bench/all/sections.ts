@@ -10,7 +10,7 @@ import { type DataSet, diskBytesOf } from '../large/data.ts'
 import type { Row } from '../measure.ts'
 import type { Summary } from '../overload-summary.ts'
 import type { WatchBenchResult } from '../watch-load.ts'
-import { type Result, workloadTables } from '../workloads/table.ts'
+import { type Result, workloadChart, workloadTables } from '../workloads/table.ts'
 import type { Programs } from './programs.ts'
 import * as tables from './tables.ts'
 
@@ -23,11 +23,13 @@ export interface Context {
 
 export interface Measurement {
   readonly markdown: string
+  /** The SVG for `docs/SECTION.svg`. */
+  readonly chart?: string
   /** The rows that show a failure of Balsa instead of figures. */
   readonly failedRows?: readonly string[]
 }
 
-/** One block of docs/performance.md. The page's prose describes these settings, so change both together. */
+/** One block of docs/performance.md or docs/measurements.md. The page's prose describes these settings, so change both together. */
 export interface Section {
   readonly name: string
   /** The expected duration on two idle cores. */
@@ -90,7 +92,8 @@ export const SECTIONS: readonly Section[] = Object.freeze<Section[]>([
 
 async function ratios({ programs, quick }: Context): Promise<Measurement> {
   const args = words(quick ? '--keys 500 --rounds 1 --seconds 0.3' : '--seconds 2')
-  return { markdown: workloadTables(await programs.run<Result>('bench/workloads/main.ts', args)) }
+  const results = await programs.run<Result>('bench/workloads/main.ts', args)
+  return { markdown: workloadTables(results), chart: workloadChart(results) }
 }
 
 function duel(context: Context): Promise<Measurement> {

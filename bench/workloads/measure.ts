@@ -4,7 +4,7 @@ import type { Cluster } from '../clusters/cluster.ts'
 import { startEtcd } from '../clusters/etcd.ts'
 import { BASELINE, type Contestant } from '../etcd/contestants.ts'
 import { rotated } from '../etcd/duel.ts'
-import { PeakMemory, usageOf } from '../processes.ts'
+import { PeakMemory, threadTimesOf, usageOf } from '../processes.ts'
 import { formatNumber } from '../statistics.ts'
 import { type Driver, type Settings, startDriver } from './driver.ts'
 import type { Result, Sample } from './table.ts'
@@ -97,10 +97,13 @@ async function measureRound(subject: Subject, workload: string): Promise<Sample>
   const { driver } = subject
   await driver.send(`prepare ${workload}`)
   const cpuBeforeMs = cpuMsOf(subject)
+  const threadsBeforeUs = mainThreadsUsOf(subject)
   const { calls, rate, p99Ms } = await driver.send<{ calls: number; rate: number; p99Ms: number }>('run')
   await driver.send('finish')
   await settle(subject)
-  return { workload, rate, p99Ms, cpuUs: ((cpuMsOf(subject) - cpuBeforeMs) * 1000) / calls }
+  const cpuUs = ((cpuMsOf(subject) - cpuBeforeMs) * 1000) / calls
+  const threadUs = Math.max(...mainThreadsUsOf(subject).map((us, i) => us - threadsBeforeUs[i]!)) / calls
+  return { workload, rate, p99Ms, cpuUs, threadUs }
 }
 
 /** Waits for background work, so that it counts as this cluster's and does not slow the next one. */
@@ -115,6 +118,10 @@ async function settle(subject: Subject): Promise<void> {
 
 function cpuMsOf({ cluster }: Subject): number {
   return cluster.nodes.reduce((sum, { pid }) => sum + (usageOf(pid)?.cpuMs ?? 0), 0)
+}
+
+function mainThreadsUsOf({ cluster }: Subject): number[] {
+  return cluster.nodes.map(({ pid }) => threadTimesOf(pid).mainUs)
 }
 
 function memoryMbOf({ cluster }: Subject): number {

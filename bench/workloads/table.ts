@@ -1,6 +1,7 @@
 import { markdownTable } from '../all/page.ts'
 import { THIS_CHECKOUT } from '../etcd/contestants.ts'
 import { formatNumber, spreadOf } from '../statistics.ts'
+import { ratioChart } from './chart.ts'
 
 /** One round of a workload. */
 export interface Sample {
@@ -9,6 +10,8 @@ export interface Sample {
   readonly p99Ms: number
   /** The CPU time of all nodes per call. */
   readonly cpuUs: number
+  /** The same for the main thread of the busiest node. In Balsa, that runs all JavaScript. */
+  readonly threadUs: number
 }
 
 /** One cluster's results. Memory is that of its largest node, without mapped files. */
@@ -51,7 +54,25 @@ export function workloadTables(results: readonly Result[]): string {
   return [
     markdownTable(['Workload', ...head], rows),
     markdownTable(['Memory of the largest node (MB)', ...labels], memory),
+    ceilingTable(results[1]!, [...workloads]),
   ].join('\n\n')
+}
+
+/** Draws the rates of the first build, relative to etcd's. */
+export function workloadChart([etcd, build]: readonly Result[]): string {
+  const ratioOf = (workload: string): number =>
+    medianOf(build!, workload, 'rate') / medianOf(etcd!, workload, 'rate')
+  const ratios = new Map(etcd!.samples.map(({ workload }) => [workload, ratioOf(workload)]))
+  return ratioChart(ratios, "Balsa's calls per second, relative to etcd's")
+}
+
+/** The busiest thread limits the cluster's rate on any number of cores of this speed. */
+function ceilingTable(result: Result, workloads: readonly string[]): string {
+  const rows = workloads.map((workload) => {
+    const threadUs = medianOf(result, workload, 'threadUs')
+    return [workload, formatNumber(threadUs), Number((1e6 / threadUs).toPrecision(2)).toLocaleString('en-US')]
+  })
+  return markdownTable(["Balsa's busiest JavaScript thread", 'CPU per call (µs)', 'Calls/s, at most'], rows)
 }
 
 function medianOf({ samples }: Result, workload: string, metric: Exclude<keyof Sample, 'workload'>): number {

@@ -1,4 +1,4 @@
-// With --large, the store starts without verifying its values (docs/recovery.md#data-is-damaged). No read may be wrong,
+// With --large, the store starts without verifying its values (docs/node-reference.md#finding-damage). No read may be wrong,
 // and the scrubber or a later start must find the damage.
 import { Command, InvalidArgumentError } from 'commander'
 import { runCampaign, type Outcome } from './campaign.ts'

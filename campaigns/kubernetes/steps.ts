@@ -353,7 +353,7 @@ async function loseMajority(cluster: Installation): Promise<void> {
     assert.ok(!existsSync(join(await cluster.volumeOf(pod), 'balsa', 'identity')), `${pod} is in a cluster`)
 
   lab.print('no second cluster; recovering')
-  // From "Recover from a lost majority" in docs/kubernetes-recovery.md.
+  // From "Recover from a lost majority" in docs/kubernetes.md.
   await cluster.change('--set', 'maintenance.task=inspect')
   const findings = await cluster.kubectl(
     'logs',

@@ -34,6 +34,11 @@ export const CORRECTIONS: Readonly<Record<string, readonly Correction[]>> = {
       difference: /^requests: [34] → 8$/,
       reason: 'reading those details takes as many requests as it does without a quota',
     },
+    {
+      run: /^status --json /,
+      difference: /^output: nothing → "nodes":"N":"peerTransport":"builtin"$/,
+      reason: 'a status has the transport between nodes',
+    },
   ],
   '0.4.0': [
     {

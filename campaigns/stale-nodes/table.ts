@@ -81,7 +81,7 @@ function regressions(cell: Cell, earlier: Cell): string[] {
   ]
 }
 
-/** The last two exceptions are the price of ending watches. See "Stock clients" in docs/performance.md. */
+/** The last two exceptions are the price of ending watches. See "Stock clients" in docs/measurements.md. */
 function isWatchComparable({ client, entrance, fault }: Cell): boolean {
   // These pick a node at random, so their watches may never meet the impaired one.
   if (entrance === 'all' && fault !== 'no-majority' && ['library', 'etcd3', 'grpc-js'].includes(client))

@@ -4,7 +4,7 @@ import { CHECKS, findCheck } from '../checks/table.mjs'
 
 /** @type {Group} */
 export const BENCHMARKS = {
-  all: ['bench/all/main.ts', 'measure the figures of docs/performance.md, and rewrite its tables'],
+  all: ['bench/all/main.ts', 'measure the figures of the manual, and rewrite its tables'],
   load: ['bench/main.ts', 'throughput and latency through the client library (the default)'],
   workloads: ['bench/workloads/main.ts', 'the main comparison with etcd: gets, lists and watched updates'],
   etcd: ['bench/etcd/main.ts', 'small calls, startup and idle cost, beside etcd or another build'],

@@ -25,7 +25,7 @@ export const REAUTHENTICATE_MS = 60_000
 export const CANCELED = refusal('ABORTED', 'the call was canceled')
 
 /**
- * Determines which refusals a running call survives. See "Open calls" in docs/users.md.
+ * Determines which refusals a running call survives. See "Open calls" in docs/access-reference.md.
  *
  * - `watch` survives a new password, and the expiry of a renewable token.
  * - `backup` survives any expiry: it cannot be resumed, and its content dates from its start.

@@ -1,4 +1,4 @@
-// What a node with `--join` does next: docs/self-repair.md, as pure functions. The `Joiner` gathers the
+// What a node with `--join` does next: docs/members.md, as pure functions. The `Joiner` gathers the
 // facts and acts. Only the leader removes a node that is gone.
 import type { Member } from '../client/admin/members.ts'
 import type { Standing } from '../replica/replica.ts'

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
+import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { formatted, markdownTable, missingBlocks, withSection } from '../../bench/all/page.ts'
+import { markdownTable, missingBlocks, readPages, withSection, writePages } from '../../bench/all/page.ts'
 import { SECTIONS } from '../../bench/all/sections.ts'
 import {
   deletesTable,
@@ -18,8 +18,9 @@ import { ROUNDS } from '../../bench/availability/rounds.ts'
 import { Scoreboard } from '../../bench/etcd/scoreboard.ts'
 import type { Row } from '../../bench/measure.ts'
 import type { Summary } from '../../bench/overload-summary.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
-const PAGE_FILE = join(import.meta.dirname, '..', '..', 'docs', 'performance.md')
+const ROOT = join(import.meta.dirname, '..', '..')
 
 describe('rewriting the performance page', () => {
   const EMPTY = '<!--measured-->\n<!--/measured-->\n\nA\n\n<!--a-->\n<!--/a-->\n\nB\n\n<!--b-->\n<!--/b-->\n'
@@ -55,8 +56,11 @@ describe('rewriting the performance page', () => {
   it('finds every section in the manual, also after filling and formatting it', async () => {
     const names = SECTIONS.map(({ name }) => name)
     const table = markdownTable(['Name', 'Value'], [['a|b', '1']])
-    const filled = names.reduce((page, name) => save(page, name, table), readFileSync(PAGE_FILE, 'utf8'))
-    const page = await formatted(filled, PAGE_FILE)
+    const filled = names.reduce((page, name) => save(page, name, table), await readPages(ROOT))
+    const copy = temporaryDirectory()
+    mkdirSync(join(copy, 'docs'))
+    await writePages(copy, filled)
+    const page = await readPages(copy)
     assert.deepEqual(missingBlocks(page, names), [])
     assert.match(page, /Measured on commit c1 with Node.js 24.1.0\. /)
     assert.ok(page.includes('| Name | Value |\n| ---- | ----: |\n| a b  |     1 |'))

@@ -37,8 +37,8 @@ describe("the library's manual", () => {
     try {
       await using cluster = await LiveCluster.start(join(dir, 'data'), 1, 'examples')
       const examples = Array.from(CLIENT_PAGES.matchAll(/^```ts\n(.*?)^```$/gms), ([, code]) => code!)
-      // The examples with certificates are covered by the TLS tests.
-      const local = examples.filter((code) => !code.includes('https://'))
+      // The examples with certificates or with a node of their own are covered by other tests.
+      const local = examples.filter((code) => !/https:\/\/|balsa\/server/.test(code))
       assert.ok(local.length > 3)
       for (const [index, code] of local.entries()) {
         const body = code

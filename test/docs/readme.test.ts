@@ -1,22 +1,14 @@
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
-import { writeFile } from 'node:fs/promises'
-import { createRequire } from 'node:module'
+import { execFile } from 'node:child_process'
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { after, before, describe, it, type TestContext } from 'node:test'
-import { pathToFileURL } from 'node:url'
-import { LockLostError } from '../../src/index.ts'
-import '../../scripts/lib/erase-types.mjs'
+import { after, before, describe, it } from 'node:test'
+import { promisify } from 'node:util'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
-const README = readFileSync(new URL('../../README.md', import.meta.url), 'utf8')
-
-const MODULES: Readonly<Record<string, string>> = {
-  'balsa-client': new URL('../../src/index.ts', import.meta.url).href,
-  'balsa/testing': new URL('../../src/testing/index.ts', import.meta.url).href,
-  etcd3: pathToFileURL(createRequire(import.meta.url).resolve('etcd3')).href,
-}
+const ROOT = join(import.meta.dirname, '../..')
+const README = readFileSync(join(ROOT, 'README.md'), 'utf8')
 
 /** The TypeScript blocks, by the heading above them. */
 const EXAMPLES = new Map(
@@ -28,10 +20,21 @@ const EXAMPLES = new Map(
   ),
 )
 
-/** Captures `console.log`, and returns a function that lists what it has printed. */
-function capture(t: TestContext): () => unknown[] {
-  const log = t.mock.method(console, 'log', () => {})
-  return () => log.mock.calls.map(({ arguments: [first] }) => first as unknown)
+/** The arguments of a page's `npm install` commands. */
+function installedBy(page: string): string[] {
+  return page.match(/(?<=npm install (--save-dev )?)[^-\s]\S*/g) ?? []
+}
+
+/** A project with the packages that the README installs. This checkout's build stands in for both of Balsa's. */
+function newProject(): string {
+  const dir = temporaryDirectory()
+  mkdirSync(join(dir, 'node_modules'))
+  for (const argument of installedBy(README)) {
+    const own = /(balsa[a-z-]*)-[\d.]+tgz$/.exec(argument)?.[1]
+    const target = own === undefined ? join(ROOT, 'node_modules', argument) : ROOT
+    symlinkSync(target, join(dir, 'node_modules', own ?? argument), 'junction')
+  }
+  return dir
 }
 
 describe('the README', () => {
@@ -43,75 +46,40 @@ describe('the README', () => {
 
   after(() => cluster[Symbol.asyncDispose]())
 
-  /** Runs an example against the cluster. `scope` has the names that it uses without declaring them, or imports from Node.js. */
-  async function run(heading: string, scope: object = {}): Promise<void> {
+  /** Saves an example as the README says, changes only its addresses, and returns what it prints until it exits. */
+  async function run(heading: string): Promise<string> {
+    const cwd = newProject()
     const code = EXAMPLES.get(heading)!.replaceAll(/127\.0\.0\.1:700\d/g, cluster.addresses[0]!)
-    const body = code.replaceAll(/^import (.*) from '(.*)'$/gm, (_, names: string, module: string) =>
-      module.startsWith('node:') ? '' : `const ${names} = await import('${MODULES[module]}')`,
-    )
-    const cleanup = code.includes('new BalsaClient') ? 'await client.close()' : ''
-    const path = join(temporaryDirectory(), 'example.ts')
-    await writeFile(
-      path,
-      `export async function run({ ${Object.keys(scope).join()} }) {\n${body}${cleanup}}\n`,
-    )
-    const example = (await import(pathToFileURL(path).href)) as { run(scope: object): Promise<void> }
-    await example.run(scope)
+    writeFileSync(join(cwd, 'app.mjs'), code)
+    const env = { ...process.env, NODE_TEST_CONTEXT: undefined }
+    const { stdout } = await promisify(execFile)(process.execPath, ['app.mjs'], { cwd, env, timeout: 60_000 })
+    return stdout
   }
 
-  it('runs a job on one of three replicas', async (t) => {
-    const printed = capture(t)
-    await Promise.all([1, 2, 3].map(() => run('Run a job once')))
-    assert.deepEqual(printed(), ['rebuilding the index'])
+  it('runs a job on one of three replicas', async () => {
+    const printed = await Promise.all([1, 2, 3].map(() => run('Run a job once')))
+    assert.equal(printed.join(''), 'rebuilding the index\n')
   })
 
-  it('fences a holder that paused and lost the lock', async () => {
-    const { client } = cluster
-    const row = { text: '', token: 0 }
-    const db = {
-      query(sql: string, [text, token]: [string, number]) {
-        assert.equal(sql, 'UPDATE report SET text = $1, token = $2 WHERE token <= $2')
-        if (row.token <= token) Object.assign(row, { text, token })
-      },
-    }
-    const report = (buildReport: () => unknown) => run('A lock with fencing', { client, db, buildReport })
-    const paused = report(async () => {
-      // Simulate the lock expiring.
-      await client.deleteRange({ prefix: 'report/' })
-      await report(() => 'new')
-      return 'old'
-    })
-    await assert.rejects(paused, LockLostError)
-    assert.equal(row.text, 'new')
+  it('gives each holder of a lock a higher token', async () => {
+    const token = async () => Number(/with token (\d+)\n$/.exec(await run('A lock with fencing'))![1])
+    assert.ok((await token()) < (await token()))
   })
 
-  it('follows the configuration', async (t) => {
-    const printed = capture(t)
-    await run('Live configuration', { client: cluster.client })
-    assert.deepEqual(printed(), ['green'])
-  })
+  it('follows the configuration', async () => assert.equal(await run('Live configuration'), 'green\n'))
 
-  it('reads a key with an etcd client', async (t) => {
-    const printed = capture(t)
-    await cluster.client.put('greeting', 'hello')
-    await run('A drop-in for etcd')
-    assert.deepEqual(printed(), ['hello'])
-  })
+  it('uses an etcd client', async () => assert.equal(await run('A drop-in for etcd'), 'hello\n'))
 
-  it('tests a failover', async (t) => {
-    let body!: (t: TestContext) => Promise<void>
-    await run('Test a failover', { assert, test: (_: string, given: typeof body) => (body = given) })
-    await body(t)
-  })
+  it('tests a failover', async () => assert.match(await run('Test a failover'), /pass 1\n.*fail 0\n/))
 
   it('has no untested example', () => {
     assert.equal(README.match(/^```ts$/gm)?.length, 5)
   })
 
   it('installs only the files of this version, as does the page on installing', () => {
-    const { version } = createRequire(import.meta.url)('../../package.json') as { version: string }
+    const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string }
     const files = ['balsa-client', 'balsa'].map((name) => `/path/to/clone/packages/${name}-${version}.tgz`)
-    for (const page of [README, readFileSync(new URL('../../docs/install.md', import.meta.url), 'utf8')])
-      assert.deepEqual(page.match(/(?<=npm install (--save-dev )?)[^-\s]\S*/g), files)
+    assert.deepEqual(installedBy(README), [...files, 'etcd3'])
+    assert.deepEqual(installedBy(readFileSync(join(ROOT, 'docs/install.md'), 'utf8')), files)
   })
 })

@@ -75,20 +75,21 @@ describe('the manual', () => {
     for (const pattern of BRITISH) assert.deepEqual(matchesOf(pattern, PAGES), [])
   })
 
-  it('has the rules for feature levels only on the page on upgrading', () => {
+  it('has the rules for feature levels only on the pages on upgrading', () => {
     // The reference is generated from the .proto files, which state the level of each field.
-    const pages = PAGES.filter((page) => !['CHANGELOG.md', 'docs/api-reference.md'].includes(page))
-    assert.deepEqual(matchesOf(NUMBERED_LEVEL, pages, textOf('docs/upgrade.md')), [])
+    const exempt = ['CHANGELOG.md', 'docs/api-reference.md', 'docs/upgrade.md', 'docs/older-releases.md']
+    const pages = PAGES.filter((page) => !exempt.includes(page))
+    assert.deepEqual(matchesOf(NUMBERED_LEVEL, pages), [])
   })
 
   it('describes every feature level there', () => {
-    const rows = sectionOf('docs/upgrade.md', 'Feature levels').matchAll(/^\| +(\d+) \|/gm)
+    const rows = sectionOf('docs/older-releases.md', 'Feature levels').matchAll(/^\| +(\d+) \|/gm)
     assert.deepEqual([Level.First, ...Array.from(rows, ([, level]) => Number(level))], Object.values(Level))
   })
 
-  it('names older releases only on the page on upgrading', () => {
+  it('names older releases only on the pages on upgrading', () => {
     const { version } = JSON.parse(textOf('package.json')) as { version: string }
-    const named = matchesOf(RELEASE, manualWithout('upgrade'))
+    const named = matchesOf(RELEASE, manualWithout('upgrade', 'older-releases'))
     assert.deepEqual(
       named.filter((match) => !match.endsWith(` ${version}`)),
       [],
@@ -99,8 +100,8 @@ describe('the manual', () => {
     assert.deepEqual(matchesOf(TEST_REPORT, manualWithout('platforms', 'testing'), LINK_TO_PLATFORMS), [])
   })
 
-  it('quotes measured times only on the page on performance', () => {
-    assert.deepEqual(matchesOf(MEASUREMENT, manualWithout('performance')), [])
+  it('quotes measured times only on the pages on performance', () => {
+    assert.deepEqual(matchesOf(MEASUREMENT, manualWithout('performance', 'measurements')), [])
   })
 
   it('describes every global option', () => {

@@ -58,6 +58,11 @@ export const DRIVERS: Readonly<Record<string, Driver>> = {
     return load()
   },
 
+  'README.md: A lock with fencing'(application) {
+    Object.assign(console, { log: () => application.work() })
+    return runSnippet(application)
+  },
+
   async 'README.md: Live configuration'({ load, effect }) {
     const printed = new Promise((resolve) => (console.log = resolve))
     await load()

@@ -32,7 +32,8 @@ const NIGHTLY = 'docs/jobs.md: balsa once "nightly/$(date +\\%F)" --remember 30d
 export const EXPECTED: Readonly<Record<string, Effects>> = {
   // It has no handler, so SIGTERM kills it before its work takes effect.
   'README.md: Run a job once': { ...JOB_WITHOUT_SIGNAL, shutdown: 'B', interruption: 'B' },
-  'README.md: A lock with fencing': LOCK,
+  // It has no handler either, and leaves it to the token to reject late work.
+  'README.md: A lock with fencing': { ...LOCK, takeover: 'BA', interruption: 'AB' },
   'README.md: balsa once search-index/v2 --remember forever -- ./rebuild-index': JOB_COMMAND,
   'docs/equivalents.md: balsa lock report -- echo done': LOCK_COMMAND,
   'docs/jobs.md: Jobs': JOB,

@@ -54,9 +54,11 @@ function examplesOnPage(page: string, path: string, text: string): Example[] {
 const NOT_RUN = new Map([
   ['README.md: Test a failover', 'it starts its own cluster'],
   ['docs/client.md: TLS', 'it needs certificates and another host'],
-  ['docs/chaos.md: As a library', 'it needs a cluster from `npm start`'],
+  ['docs/chaos-reference.md: As a library', 'it needs a cluster from `npm start`'],
+  ['docs/chaos.md: As a library', "the previous release's page for the same"],
   ['docs/test-clusters.md: Test clusters', 'it needs Vitest, and starts its own cluster'],
-  ['docs/embedding.md: Embedding a node', 'it starts its own node'],
+  ['docs/client-reference.md: Embedding a node', 'it starts its own node'],
+  ['docs/embedding.md: Embedding a node', "the previous release's page for the same"],
   ["docs/equivalents.md: client.lock('report', () => 'done')", 'its task does nothing'],
   ["docs/leases-and-locks.md: client.lock('a', ({ signal }) => …, { ttlMs: 5000 })", 'its task is left out'],
   ['examples/service/queue.ts', 'it runs as part of service.ts'],

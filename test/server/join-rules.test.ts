@@ -24,13 +24,10 @@ interface Rule<Facts, Action> {
 
 const [YES, NO, EITHER] = [[true], [false], [true, false]]
 
-const MANUAL = readFileSync(new URL('../../docs/self-repair.md', import.meta.url), 'utf8').replace(
-  /\s+/g,
-  ' ',
-)
+const MANUAL = readFileSync(new URL('../../docs/members.md', import.meta.url), 'utf8').replace(/\s+/g, ' ')
 
 function manual(quotation: string): string {
-  assert.ok(MANUAL.includes(quotation), `docs/self-repair.md no longer says: ${quotation}`)
+  assert.ok(MANUAL.includes(quotation), `docs/members.md no longer says: ${quotation}`)
   return quotation
 }
 

@@ -185,7 +185,7 @@ describe('the site', needs(BROWSER), () => {
 
   it('redirects from a moved page, and does not find it', async () => {
     await using tab = await open('/docs/slow.html')
-    await tab.page.waitForURL('**/docs/troubleshooting.html#slow-requests', { waitUntil: 'networkidle' })
+    await tab.page.waitForURL('**/docs/operations.html#slow-requests', { waitUntil: 'networkidle' })
     await search(tab.page, 'moved')
     assert.equal(await tab.page.locator('a.result[href$="#moved"]').count(), 0)
   })

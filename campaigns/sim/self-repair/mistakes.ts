@@ -68,7 +68,7 @@ function restoreRetiredCopies(world: World, rng: Rng): void {
     if (leader && !isLate) world.broken('one history', `a retired copy of ${leader.id} became the leader`)
     return copies.every(({ stopReason }) => isRetired(stopReason))
   }
-  // A node learns nothing about one that refuses it as a stranger; see "What is not detected" in docs/recovery.md.
+  // A node learns nothing about one that refuses it as a stranger; see "What is not detected" in docs/node-reference.md.
   const hasRemovedWitnesses = ({ replica }: SimulatedNode): boolean => {
     const members = replica?.core.view().configurations.at(-1)!.configuration.contacts
     return witnesses.every(({ id }) => members?.has(id) === false)

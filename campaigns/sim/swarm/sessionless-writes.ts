@@ -74,7 +74,7 @@ interface Write {
 /**
  * Sends bursts of writes without sessions to all nodes, through both APIs, and follows each one in the log. None may have
  * two entries, a refused one may not take effect, and a response must come from the write's own entry. A node may report
- * an unknown outcome or the lack of a leader only for the reasons that docs/guarantees.md lists.
+ * an unknown outcome or the lack of a leader only for the reasons that docs/grpc-behavior.md lists.
  */
 export class SessionlessWrites {
   /** The number of calls that await a response. */

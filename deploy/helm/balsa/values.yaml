@@ -1,4 +1,4 @@
-# See docs/kubernetes.md and docs/kubernetes-recovery.md for the procedures that use these values.
+# See docs/kubernetes.md for the procedures that use these values.
 
 image:
   # There is no public image: build it from the Dockerfile and push it to a registry that your nodes can reach.

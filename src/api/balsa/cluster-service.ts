@@ -157,6 +157,7 @@ function statusOf(
     certificates: description.certificates(),
     conditions,
     memoryUse: description.memoryUse(),
+    peerTransport: config.peerTransport ?? 'builtin',
     ...(config.memorySource && { memoryLimit: { bytes: config.memory, source: config.memorySource } }),
     ...(config.selfRepair &&
       config.voters > 0 && { voters: { ids: members.configuration.voters, configured: config.voters } }),

@@ -22,7 +22,7 @@ export interface ClusterFileNode {
 export interface ClusterFile {
   /** Undefined means the default name. A restored cluster has its own name. */
   readonly clusterName: string | undefined
-  /** The `host:port` of the relay's control server, if the cluster has a relay. See docs/chaos.md. */
+  /** The `host:port` of the relay's control server, if the cluster has a relay. See docs/chaos-reference.md. */
   readonly control?: string | undefined
   /** The URL at which `cluster start` accepts requests from `cluster add` and `cluster remove`. */
   readonly manager?: string | undefined

@@ -53,6 +53,8 @@ export interface NodeStatus {
   readonly voters?: { readonly ids: readonly string[]; readonly configured: number }
   /** The memory that the node may use. `source` is `--memory`, `machine` or a cgroup file. Absent if unknown. */
   readonly memoryLimit?: { readonly bytes: number; readonly source: string }
+  /** Its `--peer-transport`. Absent if the node predates this field. */
+  readonly peerTransport?: string
   /** Everything that is wrong with the node, the most serious first. The runbook lists the kinds. Absent if there is none. */
   readonly conditions?: readonly { readonly kind: string; readonly message: string }[]
   /** The memory that grows with what clients do, by part. Absent if the node predates this field. */
@@ -420,6 +422,7 @@ function reachableStatus(response: Report): NodeStatus {
     ...(response.conditions.length > 0 && { conditions: response.conditions }),
     ...(response.memoryUse.length > 0 && { memoryUse: response.memoryUse }),
     ...(response.memoryLimit && { memoryLimit: response.memoryLimit }),
+    ...(response.peerTransport && { peerTransport: response.peerTransport }),
   }
 }
 

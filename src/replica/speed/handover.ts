@@ -26,7 +26,7 @@ export interface OwnTraffic {
   readonly sentBytes?: (() => number) | undefined
 }
 
-/** The table in docs/operations.md, "A slow leader", says what each means for an operator. */
+/** The table in docs/node-reference.md, "Why a slow leader stays", says what each means for an operator. */
 export type HandoverState =
   /** No other voter seems faster. */
   | 'fine'

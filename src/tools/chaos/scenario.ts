@@ -40,7 +40,7 @@ const MAX_DURATION_MS = 3_600_000
 const RESERVED_NAMES: ReadonlySet<string> = new Set(['leader', 'follower', 'all'])
 
 /**
- * Parses a scenario file, whose format is described in docs/chaos.md. Node names are not checked until it runs.
+ * Parses a scenario file, whose format is described in docs/chaos-reference.md. Node names are not checked until it runs.
  * @throws FaultsError naming the invalid step and what is wrong with it
  */
 export function parseScenario(text: string): Scenario {

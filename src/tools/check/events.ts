@@ -4,7 +4,7 @@ import type { Operation } from './types.ts'
 /** An operation is invoked, completes, definitely fails, or has an unknown outcome. */
 export type EventType = 'invoke' | 'ok' | 'fail' | 'info'
 
-/** One line of a history. `docs/chaos.md` lists the fields of each operation. */
+/** One line of a history. `docs/chaos-reference.md` lists the fields of each operation. */
 export interface HistoryEvent {
   /** The calling process. It runs one operation at a time. */
   readonly process: number | string

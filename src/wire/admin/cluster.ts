@@ -81,6 +81,8 @@ export interface StatusResponse {
   readonly memoryUse: readonly MemoryPartStatus[]
   /** Undefined if unknown. */
   readonly memoryLimit?: { readonly bytes: number; readonly source: string } | undefined
+  /** Undefined if the node predates this field. */
+  readonly peerTransport?: string | undefined
   /** Undefined unless it was requested, or if the node predates this field. */
   readonly survey?: PeerSurvey | undefined
 }
@@ -338,6 +340,7 @@ const OWN_STATUS = Object.freeze<Fields<Omit<StatusResponse, 'survey'>>>({
     36,
     optional(message<NonNullable<StatusResponse['memoryLimit']>>({ bytes: [1, uint], source: [2, string] })),
   ],
+  peerTransport: [41, optional(string)],
 })
 
 const SURVEY = message<PeerSurvey>({

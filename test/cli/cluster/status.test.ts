@@ -83,6 +83,14 @@ describe('balsa status', () => {
     assert.match(world.stdout.text, /n2 is the leader in term 4; 2 of 3 nodes reachable\.\n$/)
   })
 
+  it('shows the transport of the nodes that report one, only with --wide', async () => {
+    const nodes = led.nodes.with(0, { ...led.nodes[0]!, peerTransport: 'grpc-js' })
+    const [wide, usual] = [fakeWorld(withStatus({ ...led, nodes })), fakeWorld(withStatus({ ...led, nodes }))]
+    await Promise.all([wide.run('status', '--wide'), usual.run('status')])
+    assert.match(wide.stdout.text, / transport\n.* n1 .* grpc-js\n.* n2 .* -\n/)
+    assert.doesNotMatch(usual.stdout.text, /transport/)
+  })
+
   it('shows used and free space with --disk', async () => {
     const world = fakeWorld(withStatus(led))
     assert.equal(await world.run('status', '--disk', '--wide'), 0)

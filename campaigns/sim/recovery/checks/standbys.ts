@@ -3,7 +3,7 @@ import { keysText, type State, textOf, within } from '../history.ts'
 import type { Step, ClusterView, RecoveryView } from '../views.ts'
 import type { StateMachine } from '../../../../src/kv/types.ts'
 
-/** The TTL that docs/standby.md promises for a lease whose real TTL is unknown. */
+/** The TTL that docs/backup-reference.md promises for a lease whose real TTL is unknown. */
 const UNKNOWN_TTL_MS = 24 * 3_600_000
 
 /** The tracked state of one standby. */

@@ -115,7 +115,7 @@ spec:
         periodSeconds: 2
         timeoutSeconds: 3
         failureThreshold: 900
-      # Checks the process and its disk, but not whether there is a leader: a restart cannot restore a majority.
+      # Checks only that the process responds. A restart can neither restore a majority nor repair a disk.
       livenessProbe:
         httpGet: { port: health, path: /livez }
         periodSeconds: 10

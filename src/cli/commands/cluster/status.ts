@@ -84,6 +84,7 @@ function statusColumns(status: ClusterStatus, width: number): Column[] {
     address: ({ clientAddress }) => clientAddress || null,
     health: healthCell,
     version: versionOf,
+    transport: ({ peerTransport }) => peerTransport ?? null,
     'memory limit': ({ memoryLimit }) =>
       memoryLimit ? `${formatBytes(memoryLimit.bytes)} (${memoryLimit.source})` : null,
   })
@@ -91,7 +92,9 @@ function statusColumns(status: ClusterStatus, width: number): Column[] {
   const shown = ['', 'node', 'role', 'health']
   const version = versionsOf(status).length > 1 || width === Infinity ? ['version'] : []
   const limit = width === Infinity && status.nodes.some((node) => node.memoryLimit) ? ['memory limit'] : []
-  for (const title of ['applied', ...version, 'address', 'revision', 'term', 'commit', 'last', ...limit])
+  const transport = width === Infinity && status.nodes.some((node) => node.peerTransport) ? ['transport'] : []
+  const details = ['address', 'revision', 'term', 'commit', 'last']
+  for (const title of ['applied', ...version, ...details, ...transport, ...limit])
     if (fitsWidth(only([...shown, title]), width)) shown.push(title)
   return only(shown)
 }
