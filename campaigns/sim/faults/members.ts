@@ -79,7 +79,8 @@ function repair(world: World, completeSince?: number): void {
     listed?.some((member) => member.id === id && (member.voter || world.readReplicas.has(id))) === true
   const missing = world.voterIds.filter((id) => !isInPlace(id))
   const { now } = world.events
-  const since = missing.length > 0 ? undefined : (completeSince ?? now)
+  // A leader that is paused cannot step down, so its list proves nothing.
+  const since = missing.length === 0 && world.leaderNode?.isReady ? (completeSince ?? now) : undefined
   if (since !== undefined && now - since >= STALE_MS) return
   if (listed !== undefined && missing.length > 0) {
     const isMember = (id: NodeId): boolean => listed.some((member) => member.id === id)

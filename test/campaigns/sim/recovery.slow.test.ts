@@ -8,7 +8,7 @@ import { Totals } from '../../../campaigns/sim/totals.ts'
  * The campaign runs many more. In seed 926, the archive loses events at the revision of its newest base. In seed
  * 198484802, a compaction follows a segment whose acknowledgment was lost. In seed 12, wall clocks jump.
  */
-const SEEDS = [1, 2, 3, 12, 926, 198484802]
+const SEEDS = [1, 2, 3, 4, 12, 926, 198484802]
 const OPTIONS = defaultsOf({ recovery: true })
 
 describe('the recovery simulation', () => {
