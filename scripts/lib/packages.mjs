@@ -151,6 +151,17 @@ Install it from its .tgz file: packages named \`balsa\` or \`balsa-client\` on n
 }
 
 /**
+ * Keeps the three latest sections, so that the package does not grow with every release.
+ *
+ * @param {string} changelog
+ */
+function recentChanges(changelog) {
+  const [intro, ...sections] = changelog.split(/^(?=## )/m)
+  const earlier = '## Earlier releases\n\nSee `balsa/CHANGELOG.md`.\n\n'
+  return [intro, ...sections.slice(0, 3), earlier, sections.at(-1)].join('')
+}
+
+/**
  * Adapts a page to `balsa-client`. A link to a file that is not in the package becomes plain text, followed by the file's path
  * in `balsa`. Table cells lose their padding, which is up to a third of a page.
  *
@@ -158,7 +169,7 @@ Install it from its .tgz file: packages named \`balsa\` or \`balsa-client\` on n
  * @param {string} text
  */
 function clientPage(page, text) {
-  return text
+  return (page === 'CHANGELOG.md' ? recentChanges(text) : text)
     .replaceAll(/\[([^\]]*)\]\((?!https?:)([^)#\s]+)[^)\s]*\)/g, (link, label, path) => {
       const target = posix.join(posix.dirname(page), path)
       return target in CLIENT_PAGES ? link : `${label} (\`balsa/${target}\`)`
