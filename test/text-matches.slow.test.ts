@@ -38,7 +38,7 @@ const EXCEPTIONS: Readonly<Record<string, readonly [count: number, what: string]
   // Layout, whatever the words are.
   'cli/cluster/local-cluster.ts': [1, 'line breaks'],
   'cli/commands/tools/completion.ts': [1, 'whitespace'],
-  'cli/run.ts': [1, "the semicolon that ends a command's summary"],
+  'cli/help.ts': [1, "the semicolon that ends a command's summary"],
   'client/calls/composite-call.ts': [1, 'a quoted cause, to remove its prefix'],
   'console/ui/cluster/page.tsx': [1, 'backticks around code'],
   'server/joiner.ts': [1, 'numbers, to log a repeated message once'],

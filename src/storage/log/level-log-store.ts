@@ -268,7 +268,8 @@ export class LevelLogStore implements LogStore {
     const trimBatch = this.#trimBatch
     const boundary = trimBatch?.boundary ?? state.boundary
     const truncates = first !== undefined && first.index <= state.lastIndex
-    const batch = this.#segments.mustRotate() ? await this.#rotate(state) : this.#segments.active.batch()
+    const activeBatch = this.#segments.batch()
+    const batch = activeBatch ?? (await this.#rotate(state))
     let end: LogEnd = { checksum: state.lastChecksum, from: state.lastIndex + 1 }
     if (truncates) {
       this.#truncations++
@@ -293,7 +294,8 @@ export class LevelLogStore implements LogStore {
       boundary,
     }
     const heldBytes = held === undefined ? 0 : writeHeld(batch, held)
-    const placement = { firstIndex: next.firstIndex, from: end.from }
+    const onlyAppends = activeBatch !== undefined && !truncates && trimBatch === undefined
+    const placement = onlyAppends ? undefined : { firstIndex: next.firstIndex, from: end.from }
     const bytes = await this.#commit(batch, next, placement, entries, heldBytes)
     this.#configurations = configurations
     if (truncates) {
@@ -327,15 +329,17 @@ export class LevelLogStore implements LogStore {
   /**
    * Makes the batch durable, and resolves to the size of the entries. A new term or vote must also be durable in the
    * mark before any reply reports it.
+   *
+   * @param placement undefined if the batch only appends to the active segment
    */
   async #commit(
     batch: DatabaseBatch,
     next: LogState,
-    placement: Placement,
+    placement: Placement | undefined,
     entries: readonly LogEntry[] = [],
     heldBytes = 0,
   ): Promise<number> {
-    const extents = this.#segments.place(batch, placement)
+    const extents = placement ? this.#segments.place(batch, placement) : this.#segments.extents
     batch.put(...stateRecord(next))
     // The entries come last, because anything after them would make LevelDB copy them to a larger buffer.
     const bytes = putEntries(batch, entries)

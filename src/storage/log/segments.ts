@@ -108,13 +108,15 @@ export class Segments implements SegmentSource {
 
   // ---- writing ----
 
-  /** True if the next batch must come from `rotate`. Starts to prepare for that in good time. */
-  mustRotate(): boolean {
+  /** Returns a batch of the active segment, or undefined if it must come from `rotate`. Prepares for that in good time. */
+  batch(): DatabaseBatch | undefined {
     const fill = this.#activeBytes / this.#segmentBytes
-    if (fill < 0.5) return false
-    if (this.#spare.state === 'missing') this.#spare = { state: 'preparing', done: this.#prepare() }
-    if (this.#spare.state === 'failed') throw this.#spare.error
-    return this.#spare.state === 'ready' ? fill >= 1 : fill >= MAX_OVERFLOW && !this.isSingle
+    if (fill >= 0.5) {
+      if (this.#spare.state === 'missing') this.#spare = { state: 'preparing', done: this.#prepare() }
+      if (this.#spare.state === 'failed') throw this.#spare.error
+      if (this.#spare.state === 'ready' ? fill >= 1 : fill >= MAX_OVERFLOW && !this.isSingle) return undefined
+    }
+    return this.#active.database.batch()
   }
 
   /** Returns the first batch of the next segment. The caller must add the state record and all held writes. */
