@@ -211,25 +211,26 @@ describe('a log in segments', () => {
     assert.deepEqual((await disk.list()).sort(), ['log', 'mark'])
   })
 
-  it('goes on appending while the next segment is being created, up to a limit', async () => {
-    const disk = new MemoryDisk()
-    const log = await openLog(disk, { isNew: true })
-    let last = endOf(await fillUpTo(log, 1))
-    let release = (): void => {}
-    disk.syncNames = () => new Promise((resolve) => (release = resolve))
-    let appended = 0
-    const appending = (async () => {
-      for (; log.segments.extents.at(-1)!.segment === 1; appended++) {
-        const entries = commands(last, 1, 1, 300)
-        await log.store.append([write(entries)])
-        last = endOf(entries)
-      }
-    })()
-    await nextTurn()
-    assert.equal(appended, 8)
-    release()
-    await appending
-  })
+  for (const step of ['syncNames', 'replaceFile'] as const)
+    it(`goes on appending, up to a limit, until ${step} has made the next segment durable`, async () => {
+      const disk = new MemoryDisk()
+      const log = await openLog(disk, { isNew: true })
+      let last = endOf(await fillUpTo(log, 1))
+      let release = (): void => {}
+      disk[step] = () => new Promise((resolve) => (release = resolve))
+      let appended = 0
+      const appending = (async () => {
+        for (; log.segments.extents.at(-1)!.segment === 1; appended++) {
+          const entries = commands(last, 1, 1, 300)
+          await log.store.append([write(entries)])
+          last = endOf(entries)
+        }
+      })()
+      await nextTurn()
+      assert.equal(appended, 8)
+      release()
+      await appending
+    })
 })
 
 describe('the files of a log in segments', async () => {

@@ -1,4 +1,4 @@
-import { simulation, tests, type Mutant } from '../mutant.ts'
+import { tests, type Mutant } from '../mutant.ts'
 
 /** Bugs in the rotation, trimming and recovery of the log's segments. */
 export const SEGMENTS: readonly Mutant[] = [
@@ -12,7 +12,7 @@ export const SEGMENTS: readonly Mutant[] = [
         replace: '',
       },
     ],
-    caughtBy: simulation(3),
+    caughtBy: tests('storage/segments'),
   },
   {
     name: 'segment-used-before-catalog',
@@ -24,7 +24,7 @@ export const SEGMENTS: readonly Mutant[] = [
         replace: 'void writeCatalog(this.#disk, { logId: this.#logId, newest: number }).catch(() => {})',
       },
     ],
-    caughtBy: simulation(3),
+    caughtBy: tests('storage/segments'),
   },
   {
     name: 'segment-removed-before-trim',
@@ -37,7 +37,7 @@ export const SEGMENTS: readonly Mutant[] = [
           '    for (const { segment } of this.extents) if (segment > 0 && segment < extents[0]!.segment) void this.#disk.removeDatabase(segmentName(segment)).catch(() => {})\n    if (extents !== this.extents && number > 0) batch.put(',
       },
     ],
-    caughtBy: simulation(3),
+    caughtBy: tests('storage/segments'),
   },
   {
     name: 'rotation-drops-held-writes',
