@@ -379,6 +379,8 @@ class Run {
     if (writes === undefined || plan.nodes < 3) return
     const rng = Rng.of(plan.seed, 'failovers')
     for (let round = 0; round < 2; round++) {
+      // On a narrow link, the leader that failed last may take seconds to catch up.
+      this.#within(RECOVERY_MS, () => nodes.every(({ replica }) => replica?.isStale !== true))
       this.#expectLeader()
       const leader = world.leaderNode
       if (leader === undefined || !nodes.every(({ up }) => up)) return
