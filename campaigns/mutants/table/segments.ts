@@ -109,6 +109,18 @@ export const SEGMENTS: readonly Mutant[] = [
         replace: 'featureLevel < Level.Times',
       },
     ],
-    caughtBy: tests('cluster/segments.slow'),
+    caughtBy: tests('replica/state/segment-switch'),
+  },
+  {
+    name: 'segments-before-their-checkpoint',
+    mistake: 'A node changes its format before the feature level is durable in its state',
+    edits: [
+      {
+        file: 'src/replica/state/segment-switch.ts',
+        find: 'checkpointer.index < reachedAt',
+        replace: 'checkpointer.index < 0',
+      },
+    ],
+    caughtBy: tests('replica/state/segment-switch'),
   },
 ]
