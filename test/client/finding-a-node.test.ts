@@ -6,8 +6,7 @@ import { UNTRACKED_PREFIX } from '../../campaigns/sim/workload/operation.ts'
 import type { BalsaClient } from '../../src/client/client.ts'
 import { HEAD_START_MS, RACE_AFTER_MS } from '../../src/client/search/timing.ts'
 import { status } from '../../src/rpc/status.ts'
-import { PROGRESS_MS } from '../../src/watch/watches.ts'
-import { ENTRANCES, FAULTS, HOST, ignore, Scene } from './scene.ts'
+import { ENTRANCES, FAULTS, ignore, Scene } from './scene.ts'
 
 const KEY = `${UNTRACKED_PREFIX}k`
 const SAMPLES = 20
@@ -145,34 +144,6 @@ describe('finding a node', () => {
         assert.ok(watchesAtVictim(130) <= 1)
         end()
         assert.ok(watchesAtVictim(60) > 0)
-      }))
-
-  for (const what of ['a follower is cut off', 'a follower has a hung disk'])
-    it(`waits for slow nodes behind a load balancer, although ${what} and responds first`, () =>
-      outsidePromises(() => {
-        const slowMs = 1500
-        const scene = new Scene(ENTRANCES['a load balancer']!, {})
-        const { ids, network } = scene.world
-        FAULTS[what]!.begin(scene.world, scene.victim)
-        scene.calm.waitFor(scene.calm.client('writer').put(KEY, 'v'))
-        scene.calm.advance(10_000)
-        for (const id of ids) if (id !== scene.victim) network.link(HOST, id).addedMs = slowMs
-        const watch = (client: BalsaClient) =>
-          client.watch({ key: KEY }, { fromRevision: 1 })[Symbol.asyncIterator]().next()
-        const calls: Record<string, [usualMs: number, call: (client: BalsaClient) => Promise<unknown>]> = {
-          get: [2 * slowMs, (client) => client.get(KEY)],
-          // A stale node serves its history, and ends the watch in place of the next progress message.
-          watch: [slowMs + PROGRESS_MS, watch],
-        }
-        for (const [kind, [usualMs, call]] of Object.entries(calls)) {
-          const withNewClient = async (): Promise<void> => {
-            const client = scene.client({ timeoutMs: 60_000 })
-            await call(client)
-            void client.close()
-          }
-          const { max } = figuresOf(scene.time(withNewClient, 2 * SAMPLES))
-          assert.ok(max <= usualMs + ALLOWANCES.balanced.max, `${kind} took ${max.toFixed()} ms`)
-        }
       }))
 
   it('dials a load balancer again promptly, although it picks a paused node seven times in a row', () =>

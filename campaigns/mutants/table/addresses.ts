@@ -86,7 +86,7 @@ export const ADDRESSES: readonly Mutant[] = [
           'return this.#pending.filter((it) => it === event.attempt || this.#overtaken.has(it)).filter((it) => (this.#settle(it), it !== event.attempt))',
       },
     ],
-    caughtBy: tests('client/finding-a-node'),
+    caughtBy: tests('client/slow-nodes-behind-a-balancer'),
   },
   {
     name: 'watch-waits-for-dropped-address',
