@@ -101,7 +101,7 @@ export const TRANSFERS: readonly Mutant[] = [
         replace: `!comparison.isClearlyFaster(this.#leader, id)`,
       },
     ],
-    caughtBy: swarm('slow-nodes'),
+    caughtBy: tests('replica/speed/survey'),
   },
   {
     name: 'slow-leader-counts-load',
