@@ -95,15 +95,20 @@ async function startEtcd3(assignment: Assignment): Promise<void> {
 async function startGrpc(assignment: Assignment): Promise<void> {
   const { endpoints, name } = assignment
   const policy = endpoints.length > 1 ? 'round_robin' : 'pick_first'
-  const client = new Client(`ipv4:${endpoints.join()}`, credentials.createInsecure(), {
-    'grpc.service_config': JSON.stringify({ loadBalancingConfig: [{ [policy]: {} }] }),
-    'grpc.use_local_subchannel_pool': 1,
-  })
-  const call = async <Response>(method: UnaryMethod, body: object, options = {}): Promise<Response> => {
-    const stream = open(method, body, { deadline: Date.now() + TIMEOUTS_MS['grpc-js'], ...options })
+  const connect = (): Client =>
+    new Client(`ipv4:${endpoints.join()}`, credentials.createInsecure(), {
+      'grpc.service_config': JSON.stringify({ loadBalancingConfig: [{ [policy]: {} }] }),
+      'grpc.use_local_subchannel_pool': 1,
+    })
+  const shared = connect()
+  // Otherwise, renewals would take turns too, and chance would decide how many writes in a row meet the impaired node.
+  const writer = policy === 'round_robin' ? connect() : shared
+  const call = async <Response>(method: UnaryMethod, body: object): Promise<Response> => {
+    const stream = open(method, body, { deadline: Date.now() + TIMEOUTS_MS['grpc-js'] })
     return ((await stream.end().toArray()) as Response[])[0]!
   }
   const open = (method: UnaryMethod, body: object, options = {}) => {
+    const client = method === ETCD_KV.Put ? writer : shared
     const stream = client.makeBidiStreamRequest(
       method.path,
       method.requestSerialize,
