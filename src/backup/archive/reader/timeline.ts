@@ -119,12 +119,18 @@ export class Timeline {
    * Finds the restore point that includes all changes up to a time and none after it, or the likeliest one if a clock
    * was wrong around then. Throws like `atRevision`, and also if missing timestamps make the result ambiguous.
    */
-  async atTime(untilMs: number, newestBase = Infinity): Promise<RestorePoint> {
+  atTime(untilMs: number, newestBase = Infinity): Promise<RestorePoint> {
+    return this.#atTime(untilMs, -1, newestBase)
+  }
+
+  async #atTime(untilMs: number, oldestBase: number, newestBase: number): Promise<RestorePoint> {
     const time = this.#formatTime(untilMs)
     const nowMs = this.#nowFor(untilMs)
     const marks = marksOf(this.catalog, nowMs)
     const bracket = bracketOf(marks, untilMs)
-    const bases = marks.filter(({ base, revision }) => base !== undefined && revision <= newestBase)
+    const bases = marks.filter(
+      ({ base, revision }) => base && oldestBase <= revision && revision <= newestBase,
+    )
     const isEarlier = ({ rating, timeMs }: Mark): boolean => rating === 'sound' && timeMs <= untilMs
     // The time of a base does not matter once a later revision is known to be early enough.
     const baseFor = (revision = -1): Mark | undefined =>
@@ -154,7 +160,12 @@ export class Timeline {
           `Pass --revision ${revision} to include that change, or an earlier revision to exclude it.`,
       )
     }
-    if (revision === reach && reach < this.end.revision) throw this.#gapError(time, reach)
+    if (revision === reach && reach < this.end.revision) {
+      // A wrong clock may have put the time of the base after the gap in dispute.
+      const next = bases.find((mark) => mark.revision > reach)
+      if (next?.rating !== 'likely' || next.timeMs > untilMs) throw this.#gapError(time, reach)
+      return this.#atTime(untilMs, next.revision, newestBase)
+    }
     const { doubtful, lastEvent } = cut
     return {
       base: (baseFor(revision) ?? start).base!,
