@@ -9,7 +9,7 @@ export interface Extent {
   readonly firstIndex: LogIndex
 }
 
-/** Where a batch puts entry records. */
+/** The range of the log that a batch writes. */
 export interface Placement {
   /** The log's first index after the batch. */
   readonly firstIndex: LogIndex

@@ -42,7 +42,7 @@ export interface LevelLogStoreOptions {
   readonly path: string
 }
 
-/** What an append continues: the checksum of the last entry that stays, and the first record that it writes. */
+/** The checksum of the last entry before an append, and the index of the append's first record. */
 interface LogEnd {
   readonly checksum: number
   readonly from: LogIndex
