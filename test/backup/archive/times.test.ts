@@ -10,8 +10,14 @@ const HOUR = 3600
 const YEAR = 365 * 24 * HOUR
 const msOf = (seconds: number): number => START + seconds * 1000
 
-/** A base, a segment of changes, or one of events. Times are in seconds. A segment is named after its last record. */
-type Item = { base: number } | { changes: number[]; name?: number } | { events: number[]; name: number }
+/**
+ * A base, a segment of changes, or one of events. Times are in seconds. A segment is named after its last record. A base
+ * may follow revisions that were never archived.
+ */
+type Item =
+  | { base: number; missed?: number }
+  | { changes: number[]; name?: number }
+  | { events: number[]; name: number }
 
 /** Writes an archive that starts with a base at revision 0 and time 0, and reads it at `now`. */
 async function timelineOf(items: readonly Item[], now = 2 * YEAR): Promise<Timeline> {
@@ -19,7 +25,7 @@ async function timelineOf(items: readonly Item[], now = 2 * YEAR): Promise<Timel
   let [last, sequence] = [0, 0]
   for (const item of [{ base: 0 }, ...items]) {
     const first = last + 1
-    if ('base' in item) await writeBase(archive, last, 0, undefined, msOf(item.base))
+    if ('base' in item) await writeBase(archive, (last += item.missed ?? 0), 0, undefined, msOf(item.base))
     else if ('events' in item) {
       const event = { ...EMPTY_RECORD, revision: last, endedLeases: [7n] }
       const records = item.events.map((time) => ({ ...event, timeMs: msOf(time), sequence: ++sequence }))
@@ -98,6 +104,32 @@ describe('a time in an archive whose clock was wrong for a few seconds', () => {
           assert.equal(await found(timeline, 10 * revision + 5), `${revision}`)
       }
     }
+  })
+
+  for (const skew of [-25, -60, -2 * HOUR, 60, YEAR])
+    it(`is found after a gap, although the base's time is in dispute: off by ${skew} s`, async () => {
+      // Revision N is written at 20 N seconds. The archive lacks 4 and 5, and resumes with a base.
+      for (const wrong of [3, 5, 6, 7, 8]) {
+        const timeOf = (revision: number): number => 20 * revision + (revision === wrong ? skew : 0)
+        const segments = (revisions: number[]) => revisions.map((each) => ({ changes: [timeOf(each)] }))
+        const later = [6, 7, 8, 9, 10, 11, 12, 13, 14]
+        const items = [...segments([1, 2, 3]), { base: timeOf(5), missed: 2 }, ...segments(later)]
+        const timeline = await timelineOf(items, 300)
+        for (const revision of later) {
+          const what = `revision ${revision}, with a wrong time at ${wrong}`
+          const result = await found(timeline, 20 * revision + 10).catch((error: Error) => error.message)
+          const mayBeRefused = revision === wrong && result.includes('is in a gap')
+          assert.ok(result === `${revision}` || /^\d+\?$/.test(result) || mayBeRefused, `${what}: ${result}`)
+          if (revision === wrong) continue
+          const listed = await logged(timeline, 20 * revision - 10, 20 * revision + 10)
+          assert.ok(listed.includes(revision), `${what}: the log has ${listed.join()}`)
+        }
+      }
+    })
+
+  it('comes with a warning if only a disputed time puts it after a gap', async () => {
+    const items = [{ changes: [60] }, { base: 100, missed: 2 }, { changes: [95] }, { changes: [140] }]
+    assert.equal(await found(await timelineOf(items, 300), 97), '4?')
   })
 
   it('selects the changes for the log, including those with a wrong time', async () => {

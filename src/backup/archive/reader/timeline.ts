@@ -161,10 +161,12 @@ export class Timeline {
       )
     }
     if (revision === reach && reach < this.end.revision) {
-      // A wrong clock may have put the time of the base after the gap in dispute.
+      // The names after the gap are later, or in dispute because of a wrong clock.
       const next = bases.find((mark) => mark.revision > reach)
-      if (next?.rating !== 'likely' || next.timeMs > untilMs) throw this.#gapError(time, reach)
-      return this.#atTime(untilMs, next.revision, newestBase)
+      const last = marks.findLast(({ rating, timeMs }) => rating === 'likely' && timeMs <= untilMs)
+      if (!next || !last || last.revision < next.revision) throw this.#gapError(time, reach)
+      const point = await this.#atTime(untilMs, next.revision, newestBase)
+      return { ...point, doubtful: { first: reach + 1, last: point.doubtful?.last ?? point.revision } }
     }
     const { doubtful, lastEvent } = cut
     return {
