@@ -24,7 +24,7 @@ export const RECORDED_RELEASES: readonly string[] = [
  * - `empty-backup.gz`: a backup of a cluster without any writes.
  * - `data.json.gz`: the files of a data directory with one key, in base64.
  *
- * Format 3 was recorded by `record.ts`, which describes its contents.
+ * Formats 3 and 4 were recorded by `record.ts`, which describes their contents.
  *
  * `cluster*.gz` and `young*.gz` come from the last release of each format, recorded by `record-release.ts`: format 2
  * from commit 07741d4, format 3 from commit 6a6adbf.

@@ -1,3 +1,6 @@
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { unaryCall } from '../../src/client/network/unary-call.ts'
 import { BalsaClient } from '../../src/client/client.ts'
 import type { RunningNode } from '../../src/server/node.ts'
@@ -7,7 +10,8 @@ import { NO_SESSION } from '../../src/wire/unary/header.ts'
 import { openSessionRequest, openSessionResponse } from '../../src/wire/unary/sessions.ts'
 import { grantLeaseRequest, grantLeaseResponse } from '../../src/wire/commands/grant-lease.ts'
 import { putRequest, putResponse } from '../../src/wire/commands/put.ts'
-import { peersOf, startMember } from '../support/live-cluster.ts'
+import { peersOf, type Settings, startMember } from '../support/live-cluster.ts'
+import { until } from '../support/until.ts'
 
 const DAY_MS = 24 * 60 * 60 * 1000
 
@@ -15,9 +19,10 @@ const DAY_MS = 24 * 60 * 60 * 1000
 export async function withNode<T>(
   directory: string,
   use: (client: BalsaClient, node: RunningNode) => Promise<T>,
+  settings: Settings = {},
 ): Promise<T> {
   const peers = await peersOf(1)
-  const node = await startMember({ id: 'n1', dir: directory, peers, clusterName: 'recorded' })
+  const node = await startMember({ id: 'n1', dir: directory, peers, clusterName: 'recorded' }, settings)
   const client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 20_000 })
   try {
     // The client waits until the node becomes leader. Raw calls do not.
@@ -64,13 +69,18 @@ export async function putOnce(node: Callee, session: number, name = 'once'): Pro
   return (await call(node, kvMethods.Put, putRequest, putResponse, command)).revision
 }
 
-/** Fills an empty directory over three terms. Calls `ended` when the directory is as `kill -9` would leave it. */
+/** Fills an empty directory over four terms, and several segments of the log. Calls `ended` when the directory is as `kill -9` would leave it. */
 export async function fill(directory: string, ended: (node: RunningNode) => Promise<void>): Promise<void> {
   await withNode(directory, async (client) => {
     for (const city of ['London', 'Paris', 'Rome']) await client.put('city', city)
     await client.put('gone', 'x')
     await client.delete('gone')
     await client.put('large', 'large '.repeat(1000))
+  })
+  // A small node has small segments.
+  await withNode(directory, (client) => rotateLog(client, directory), {
+    memory: '256MiB',
+    checkpointIntervalMs: '100',
   })
   await withNode(directory, async (client, node) => {
     await client.put('leased', 'for a day', { leaseId: await grantLease(node) })
@@ -88,4 +98,14 @@ export async function fill(directory: string, ended: (node: RunningNode) => Prom
     await client.put('city', 'Oslo')
     await ended(node)
   })
+}
+
+/** Writes until the log has a closed segment, and leaves no key. */
+async function rotateLog(client: BalsaClient, directory: string): Promise<void> {
+  await until('the first segment', async () => {
+    await client.put('filler', '')
+    return (await readFile(join(directory, 'identity'), 'latin1')).includes('"formatVersion":4')
+  })
+  while (!existsSync(join(directory, 'log-3'))) await client.put('filler', Buffer.alloc(100_000))
+  await client.delete('filler')
 }
