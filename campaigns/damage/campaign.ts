@@ -3,7 +3,7 @@ import * as path from 'node:path'
 import { StopError } from '../../src/common/errors.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { Rng } from '../sim/engine/rng.ts'
-import { type Comparison, contentComparison } from './content.ts'
+import { type Comparison, contentComparison, type Layout } from './content.ts'
 import { corrupt, FILE_CLASSES, type Corruption } from './corruption.ts'
 import { makeImage, type Image } from './images.ts'
 import { largeComparison } from './large-store.ts'
@@ -21,8 +21,8 @@ export interface Outcome extends Corruption {
 export interface CampaignOptions {
   readonly seed: number
   readonly count: number
-  /** Damage the state's tables of a store that starts without verifying its values. */
-  readonly large?: boolean | undefined
+  /** Of a `large` store, which starts without verifying its values, only the state's tables are damaged. */
+  readonly layout?: Layout
   /** Run only this case. */
   readonly only?: number | undefined
   readonly onOutcome?: (outcome: Outcome) => void
@@ -36,13 +36,15 @@ const REFUSALS: readonly number[] = [4, 7]
  * either refuse it or find the logical content unchanged.
  */
 export async function runCampaign(options: CampaignOptions): Promise<Outcome[]> {
-  const { seed, count, large = false, only } = options
+  const { seed, count, layout = 'single', only } = options
+  const large = layout === 'large'
   const parent = temporaryDirectory()
-  const image = await makeImage(parent, seed, undefined, large)
+  const image = await makeImage(parent, seed, undefined, layout)
   const reference = path.join(parent, 'reference')
   copyImage(image.directory, reference)
   const comparison = await (large ? largeComparison : contentComparison)(reference)
-  const classes = large ? ['state tables'] : Object.keys(FILE_CLASSES)
+  const present = Object.keys(FILE_CLASSES).filter((name) => FILE_CLASSES[name]!(image.directory).length > 0)
+  const classes = large ? ['state tables'] : present
   const outcomes: Outcome[] = []
   for (let number = 0; number < count; number++) {
     if (only !== undefined && number !== only) continue

@@ -16,15 +16,21 @@ export function configFor(directory: string): NodeConfig {
 }
 
 /**
- * Opens and verifies a data directory as a starting node would. Throws a StopError.
- *
- * @param asLarge behave like a large store, which has summaries and tables that contain only rows
+ * - `single`: a log in one database.
+ * - `segments`: a log that has outgrown that database, and several small segments.
+ * - `large`: like a large store, which has summaries and tables that contain only rows.
  */
-export async function load(directory: string, asLarge = false): Promise<LoadedReplica> {
+export type Layout = 'single' | 'segments' | 'large'
+
+/** Opens and verifies a data directory as a starting node would. Throws a StopError. */
+export async function load(directory: string, layout: Layout = 'single'): Promise<LoadedReplica> {
+  const asLarge = layout === 'large'
   const config = configFor(directory)
   const disk = await NodeDisk.open(directory, asLarge ? { maxBufferBytes: 64 * 1024 } : {})
   const summaries = asLarge ? { smallStoreBytes: 0, recentBytes: 0, maxFraction: 1 } : undefined
-  return loadReplica(config, { disk, summaries, clock: systemClock(), logger: pino({ level: 'silent' }) })
+  const maxBufferBytes = layout === 'segments' ? 24 * 1024 : undefined
+  const logger = pino({ level: 'silent' })
+  return loadReplica(config, { disk, summaries, maxBufferBytes, clock: systemClock(), logger })
 }
 
 export interface Comparison {

@@ -7,7 +7,7 @@ import { encodeCommand, encodeSessionChange, encodeTimeStamp } from '../../src/w
 import { sealEntries } from '../../src/wire/log/entry.ts'
 import type { Operation } from '../../src/wire/types.ts'
 import { Rng } from '../sim/engine/rng.ts'
-import { load, replay } from './content.ts'
+import { type Layout, load, replay } from './content.ts'
 import { encodeFeatureLevel, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 
 /** A data directory as left by a crash, with earlier copies of it. */
@@ -35,19 +35,20 @@ export async function makeImage(
   parent: string,
   seed: number,
   starts = STARTS,
-  asLarge = false,
+  layout: Layout = 'single',
 ): Promise<Image> {
   const work = path.join(parent, 'work')
   const older: string[] = []
   const rng = Rng.of(seed, 'content')
   let last: LogPosition = LOG_START
   for (let start = 1; start <= starts; start++) {
-    const loaded = await load(work, asLarge)
+    const loaded = await load(work, layout)
+    if (layout === 'segments' && start === 3) await loaded.directory.useSegments!()
     await loaded.directory.starts.recordStart(loaded.directory.logStore.batchNumber)
     await loaded.directory.crashes?.reset()
     await replay(loaded)
     for (let batch = 1; batch <= BATCHES; batch++) {
-      last = await append(loaded, last, start, rng, asLarge ? LARGE_VALUE_BYTES : VALUE_BYTES)
+      last = await append(loaded, last, start, rng, layout === 'large' ? LARGE_VALUE_BYTES : VALUE_BYTES)
       if (batch % 5 === 0) await checkpoint(loaded)
       if (start > starts - 2 && batch % 4 === 0)
         older.push(copy(work, path.join(parent, `image-${older.length}`)))
@@ -57,7 +58,8 @@ export async function makeImage(
     await loaded.directory.close()
   }
   const directory = older.pop()!
-  for (const database of ['log', 'state-1']) await removeObsoleteTables(path.join(directory, database))
+  for (const entry of readdirSync(directory, { withFileTypes: true }))
+    if (entry.isDirectory()) await removeObsoleteTables(path.join(directory, entry.name))
   return { directory, older }
 }
 

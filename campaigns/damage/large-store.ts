@@ -23,7 +23,7 @@ export type RunResult = { readonly differs: string[] } | { readonly damage: stri
  * on a damaged table, so the node runs in a child process, which is restarted as a supervisor would.
  */
 export async function largeComparison(reference: string): Promise<Comparison> {
-  const intact = await load(reference, true)
+  const intact = await load(reference, 'large')
   assert.equal(intact.loadedFrom, 'summaries')
   const expected = new Map<string, string>()
   readEverything(intact, (read, result) => expected.set(read, result))
@@ -59,7 +59,7 @@ export async function runNode({ directory, expected }: Run): Promise<RunResult> 
   let loaded: LoadedReplica | undefined
   let result: RunResult
   try {
-    loaded = await load(directory, true)
+    loaded = await load(directory, 'large')
     const unread = new Set(expected.keys())
     readEverything(loaded, (read, found) => {
       if (found !== expected.get(read)) throw new Error(`${read} is wrong`)

@@ -1,6 +1,6 @@
 // With --large, the store starts without verifying its values (docs/node-reference.md#finding-damage). No read may be wrong,
 // and the scrubber or a later start must find the damage.
-import { Command, InvalidArgumentError } from 'commander'
+import { Command, InvalidArgumentError, Option } from 'commander'
 import { runCampaign, type Outcome } from './campaign.ts'
 import { lastLine, table } from './report.ts'
 
@@ -9,6 +9,7 @@ interface Flags {
   readonly seed: number
   readonly only?: number
   readonly large?: boolean
+  readonly segments?: boolean
   readonly verbose?: boolean
 }
 
@@ -27,8 +28,10 @@ const program = new Command('npm run campaign -- damage')
   .option('--seed <seed>', 'random seed, to replay a run', parseInteger, 1)
   .option('--only <number>', 'run only this corruption', parseInteger)
   .option('--large', 'damage a store that verifies its values only after it has started')
+  .addOption(new Option('--segments', 'damage a directory whose log has segments').conflicts('large'))
   .option('--verbose', 'print every outcome')
-const { count, seed, only, large, verbose } = program.parse().opts<Flags>()
+const { count, seed, only, large, segments, verbose } = program.parse().opts<Flags>()
+const layout = large ? 'large' : segments ? 'segments' : 'single'
 
 function printOutcome({ number, fileClass, file, what, verdict, detail }: Outcome): void {
   if (verdict !== 'missed' && !verbose && only === undefined) return
@@ -36,9 +39,9 @@ function printOutcome({ number, fileClass, file, what, verdict, detail }: Outcom
 }
 
 console.log(
-  `seed ${seed}; replay one with \`npm run campaign -- damage ${large ? '--large ' : ''}--seed ${seed} --only NUMBER\``,
+  `seed ${seed}; replay one with \`npm run campaign -- damage ${layout === 'single' ? '' : `--${layout} `}--seed ${seed} --only NUMBER\``,
 )
-const outcomes = await runCampaign({ seed, count, only, large, onOutcome: printOutcome })
+const outcomes = await runCampaign({ seed, count, only, layout, onOutcome: printOutcome })
 console.log(table(outcomes))
 console.log(lastLine(outcomes))
 process.exitCode = outcomes.some(({ verdict }) => verdict === 'missed') ? 1 : 0

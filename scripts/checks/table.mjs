@@ -129,6 +129,7 @@ export const CHECKS = [
   check('disk', 'released-data', "a release's archives and standbys that no longer work", slowTests('released-data')),
   check('disk', 'power-cuts', 'writes that a power cut loses on ext4', campaign('power-cuts --seed SEED'), { needs: ['strace'] }),
   check('disk', 'power-cuts-xfs', 'the same on XFS', campaign('power-cuts --seed SEED --fs xfs'), { needs: ['strace', 'xfsprogs'] }),
+  check('disk', 'damage-segments', 'undetected corruption in a log with segments', campaign('damage --seed SEED --segments')),
   check('disk', 'disk-faults', 'mishandled write errors', campaign('disk-faults'), { needs: ['strace'] }),
   check('disk', 'disk-space', 'space that is never reclaimed', campaign('disk-space --seed SEED')),
 

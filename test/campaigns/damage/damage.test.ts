@@ -5,11 +5,16 @@ import { FILE_CLASSES } from '../../../campaigns/damage/corruption.ts'
 import { lastLine } from '../../../campaigns/damage/report.ts'
 
 describe('random corruption', () => {
-  it('is either rejected before the node serves, or has no effect', async () => {
-    const count = 3 * Object.keys(FILE_CLASSES).length
-    const outcomes = await runCampaign({ seed: 1, count })
-    const missed = outcomes.filter(({ verdict }) => verdict === 'missed')
-    assert.deepEqual(missed, [])
-    assert.match(lastLine(outcomes), /^corruptions: 30, detected: \d\d, harmless: \d+, missed: 0$/)
-  })
+  for (const layout of ['single', 'segments'] as const)
+    it(`is either rejected before the node serves, or has no effect: ${layout}`, async () => {
+      const outcomes = await runCampaign({ seed: 1, count: 30, layout })
+      const missed = outcomes.filter(({ verdict }) => verdict === 'missed')
+      assert.deepEqual(missed, [])
+      assert.match(lastLine(outcomes), /^corruptions: 30, detected: \d\d, harmless: \d+, missed: 0$/)
+      const damaged = new Set(outcomes.map(({ fileClass }) => fileClass))
+      assert.deepEqual(
+        Object.keys(FILE_CLASSES).filter((name) => !damaged.has(name)),
+        layout === 'single' ? ['segment WAL', 'segment tables', 'catalog'] : [],
+      )
+    })
 })
