@@ -41,12 +41,15 @@ export async function measureArchive(
       await inBatches(keys, put)
       log(`loaded ${keys} keys`)
       await measureSteadyLoad(cluster) // warm-up
-      record('steady load without the archive', await measureSteadyLoad(cluster))
+      const without = await measureSteadyLoad(cluster)
+      record('Steady load without an archive: CPU (% of a core)', without.percent.toFixed(1))
       const startedAt = performance.now()
       await cluster.run(['archive', 'start', archiveDir])
       await cluster.waitForArchive()
       record('first base', `${((performance.now() - startedAt) / 1000).toFixed(1)} s`)
-      record('steady load with the archive', await measureSteadyLoad(cluster))
+      const { percent, lagMs } = await measureSteadyLoad(cluster)
+      record('Steady load with an archive: CPU (% of a core)', percent.toFixed(1))
+      record("Steady load: the archive's longest lag (s)", (lagMs / 1000).toFixed(1))
       await inBatches(Math.ceil(keys / 10), put)
       await cluster.waitForArchive()
       await cluster.stopAll('SIGTERM')
@@ -75,7 +78,7 @@ export async function measureArchive(
 }
 
 /** Measures the leader's CPU time and the archive's maximum lag. */
-async function measureSteadyLoad(cluster: BalsaCluster): Promise<string> {
+async function measureSteadyLoad(cluster: BalsaCluster): Promise<{ percent: number; lagMs: number }> {
   const { client } = cluster
   const { pid } = await cluster.leader()
   const cpuMs = (): number => usageOf(pid)?.cpuMs ?? NaN
@@ -88,7 +91,7 @@ async function measureSteadyLoad(cluster: BalsaCluster): Promise<string> {
     await sleep(Math.max(0, startedAt + 100 * burst - performance.now()))
   }
   const percent = (100 * (cpuMs() - before)) / (performance.now() - startedAt)
-  return `${percent.toFixed(1)}% of a core${lagMs > 0 ? `, maximum lag ${lagMs} ms` : ''}`
+  return { percent, lagMs }
 }
 
 /** Processes the keys `key/0`, `key/1`, and so on, several batches at a time. */

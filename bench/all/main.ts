@@ -133,10 +133,13 @@ async function measure(section: Section, options: Options, signal: AbortSignal):
 }
 
 async function save(name: string, measured: Measurement, origin: Origin, { quick }: Options): Promise<void> {
-  const { chart, markdown } = measured
-  console.log(`\n${await formatted(markdown, 'table.md')}`)
+  const { chart, extra, markdown } = measured
   // Read the pages each time, because their prose may be edited during the run.
-  const pages = withSection(await readPages(ROOT), { name, markdown }, origin, hardware())
+  let pages = await readPages(ROOT)
+  for (const block of [{ name, markdown }, ...(extra ? [extra] : [])]) {
+    console.log(`\n${await formatted(block.markdown, 'table.md')}`)
+    pages = withSection(pages, block, origin, hardware())
+  }
   if (quick) return
   await writePages(ROOT, pages)
   if (chart !== undefined) await writeFile(join(ROOT, 'docs', `${name}.svg`), chart)

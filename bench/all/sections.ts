@@ -10,7 +10,8 @@ import { type DataSet, diskBytesOf } from '../large/data.ts'
 import type { Row } from '../measure.ts'
 import type { Summary } from '../overload-summary.ts'
 import type { WatchBenchResult } from '../watch-load.ts'
-import { type Result, workloadChart, workloadTables } from '../workloads/table.ts'
+import { ceilingTable, type Result, workloadChart, workloadTables } from '../workloads/table.ts'
+import { impairedTable, type StaleCell, staleTable } from './client-tables.ts'
 import type { Programs } from './programs.ts'
 import * as tables from './tables.ts'
 
@@ -23,6 +24,8 @@ export interface Context {
 
 export interface Measurement {
   readonly markdown: string
+  /** A further block with figures from the same run. */
+  readonly extra?: { readonly name: string; readonly markdown: string }
   /** The SVG for `docs/SECTION.svg`. */
   readonly chart?: string
   /** The rows that show a failure of Balsa instead of figures. */
@@ -51,6 +54,8 @@ const RECOVERED_STORE: DataSet = { keys: 300_000, valueBytes: 2000 }
 
 /** The overload scenarios that also run at a follower. */
 const FOLLOWER_SCENARIOS = words('json-watches connection-flood watch-flood write-flood-etcd large-list')
+/** The p99 of one flood can be several times that of the next. */
+const FLOOD = /flood/
 const LEADER_SCENARIOS = [
   ...FOLLOWER_SCENARIOS,
   ...words('watch-resume write-flood-library abandoned-lists json-list sorts quota-transactions'),
@@ -66,7 +71,7 @@ export const SECTIONS: readonly Section[] = Object.freeze<Section[]>([
   { name: 'faults', seconds: 170, needs: ['etcd', 'go'], measure: faults },
   { name: 'kubernetes', seconds: 300, needs: ['etcd', 'kube-apiserver', 'strace'], measure: kubernetes },
   { name: 'deletes', seconds: 230, needs: ['etcd'], measure: deletes },
-  { name: 'overload', seconds: 600, needs: ['etcd'], measure: overload },
+  { name: 'overload', seconds: 800, needs: ['etcd'], measure: overload },
   { name: 'recovery', seconds: 250, needs: ['etcd'], diskBytes: 6e9, measure: recovery },
   { name: 'large', seconds: 400, diskBytes: 3 * diskBytesOf(LARGE_STORE), measure: large },
   // The disk stays busy after a large store has been removed, and this section measures only sizes.
@@ -75,8 +80,9 @@ export const SECTIONS: readonly Section[] = Object.freeze<Section[]>([
   { name: 'serial', seconds: 60, needs: ['etcd', 'h2load'], measure: serial },
   { name: 'impaired', seconds: 270, needs: ['etcd', 'go', 'protoc', 'strace'], measure: impaired },
   { name: 'balancers', seconds: 100, needs: ['go', 'haproxy', 'nginx', 'strace'], measure: balancers },
+  { name: 'stale', seconds: 480, needs: ['etcd', 'go', 'strace'], measure: staleNodes },
   { name: 'slow', seconds: 150, needs: ['etcd', 'strace'], dropsPackets: true, measure: slowNode },
-  { name: 'follower', seconds: 90, measure: overloadAtFollower },
+  { name: 'follower', seconds: 180, measure: overloadAtFollower },
   { name: 'limits', seconds: 125, needs: ['h2load'], measure: rateLimits },
   { name: 'watches', seconds: 50, measure: watches },
   { name: 'echo', seconds: 25, needs: ['h2load'], measure: echo },
@@ -93,7 +99,8 @@ export const SECTIONS: readonly Section[] = Object.freeze<Section[]>([
 async function ratios({ programs, quick }: Context): Promise<Measurement> {
   const args = words(quick ? '--keys 500 --rounds 1 --seconds 0.3' : '--seconds 2')
   const results = await programs.run<Result>('bench/workloads/main.ts', args)
-  return { markdown: workloadTables(results), chart: workloadChart(results) }
+  const extra = { name: 'ceiling', markdown: ceilingTable(results[1]!) }
+  return { markdown: workloadTables(results), chart: workloadChart(results), extra }
 }
 
 function duel(context: Context): Promise<Measurement> {
@@ -106,7 +113,7 @@ function duel(context: Context): Promise<Measurement> {
 
 function serial(context: Context): Promise<Measurement> {
   const size = `--wait 12 --rounds ${context.quick ? 5 : 100}`
-  return runDuel(context, `--duel cold,serial,warm --roles leader ${size}`, tables.SERIAL_ROWS)
+  return runDuel(context, `--duel serial,warm --roles leader ${size}`, tables.SERIAL_ROWS)
 }
 
 async function runDuel({ programs }: Context, flags: string, rows: tables.DuelRows): Promise<Measurement> {
@@ -167,7 +174,13 @@ function balancers(context: Context): Promise<Measurement> {
 async function runImpairments({ programs }: Context, flags: string): Promise<Measurement> {
   const args = words(`${flags} --roles leader --parallel 1`)
   const { grid } = await programs.runForOne<{ grid: string[][] }>('campaigns/impairments/main.ts', args)
-  return { markdown: tables.transposedTable(grid) }
+  return { markdown: impairedTable(grid) }
+}
+
+async function staleNodes({ programs, quick }: Context): Promise<Measurement> {
+  const args = words(`--systems current,etcd${quick ? ' --faults no-majority' : ''}`)
+  const { cells } = await programs.runForOne<{ cells: StaleCell[] }>('campaigns/stale-nodes/main.ts', args)
+  return { markdown: staleTable(cells) }
 }
 
 async function overload({ programs, quick }: Context): Promise<Measurement> {
@@ -177,14 +190,25 @@ async function overload({ programs, quick }: Context): Promise<Measurement> {
     name: 'new-cluster',
     title: `${summary.title}, on a new cluster`,
   }))
-  const balsa = [...cold, ...(await overloadBalsa(programs, names, floodFlags(quick)))]
-  const etcd = await overloadEtcd(programs, names, floodFlags(quick))
+  const flags = floodFlags(quick)
+  const balsa = [...cold, ...(await repeatingFloods(names, (some) => overloadBalsa(programs, some, flags)))]
+  const etcd = await repeatingFloods(names, (some) => overloadEtcd(programs, some, flags))
   return { markdown: tables.overloadTable(balsa, etcd), failedRows: failuresOf(balsa) }
 }
 
 async function overloadAtFollower({ programs, quick }: Context): Promise<Measurement> {
-  const balsa = await overloadBalsa(programs, FOLLOWER_SCENARIOS, `--follower ${floodFlags(quick)}`)
+  const flags = `--follower ${floodFlags(quick)}`
+  const balsa = await repeatingFloods(FOLLOWER_SCENARIOS, (some) => overloadBalsa(programs, some, flags))
   return { markdown: tables.overloadTable(balsa), failedRows: failuresOf(balsa) }
+}
+
+/** Runs the scenarios, and the floods among them three times. */
+async function repeatingFloods(
+  names: readonly string[],
+  run: (names: readonly string[]) => Promise<Summary[]>,
+): Promise<Summary[]> {
+  const floods = names.filter((name) => FLOOD.test(name))
+  return tables.medianRuns([...(await run(names)), ...(await run(floods)), ...(await run(floods))])
 }
 
 function floodFlags(quick: boolean): string {

@@ -1,13 +1,14 @@
 // Turns the JSON output of the benchmarks into the tables of docs/performance.md. A missing result is an error.
 import type { Outcome } from '../availability/rounds.ts'
 import { BASELINE, THIS_CHECKOUT } from '../etcd/contestants.ts'
-import { cellOf, type Scoreboard } from '../etcd/scoreboard.ts'
+import type { Scoreboard } from '../etcd/scoreboard.ts'
 import type { KeyMemory } from '../key-memory.ts'
 import type { Row } from '../measure.ts'
 import type { Summary } from '../overload-summary.ts'
 import { mediansOf } from '../rounds.ts'
 import { formatNumber, spreadOf } from '../statistics.ts'
 import type { WatchBenchResult } from '../watch-load.ts'
+import { advantageOf, comparisonHead } from './comparison.ts'
 import { markdownTable } from './page.ts'
 
 /** The fields of a line from `npm run bench -- large --json` that the page uses. */
@@ -37,15 +38,13 @@ export const DUEL_ROWS: DuelRows = Object.freeze({
   'Quiet get at the leader': 'Quiet get, leader (ms)',
   'Quiet put at a follower': 'Quiet put, follower (ms)',
   'Quiet get at a follower': 'Quiet get, follower (ms)',
-  'Puts at the leader': 'Puts per second',
-  'Gets at the leader': 'Gets per second',
+  'Puts at the leader': 'Puts per second, leader',
+  'Gets at the leader': 'Gets per second, leader',
   'Puts at a follower': 'Puts per second, follower',
   'Gets at a follower': 'Gets per second, follower',
 })
 
 export const SERIAL_ROWS: DuelRows = Object.freeze({
-  'Quiet put at the leader, 12 s': 'Quiet put, new cluster (ms)',
-  'Quiet get at the leader, 12 s': 'Quiet get, new cluster (ms)',
   'Puts 1 to': 'Puts 1 to 1,000 (ms)',
   'Puts 1,001': 'Puts 1,001 to 4,000 (ms)',
   'Puts 4,001': 'Puts 4,001 to 5,500 (ms)',
@@ -66,31 +65,29 @@ const FAULTS = Object.freeze({
 })
 
 export function duelTable({ rows, warnings }: Duel, etcdVersion: string, names = DUEL_ROWS): string {
-  const columns = [
-    { label: BASELINE, title: `etcd ${etcdVersion}` },
-    { label: THIS_CHECKOUT.label, title: 'Balsa' },
-  ]
   const body = Object.entries(names).map(([start, name]) => {
     const [, scores] = Object.entries(rows).find(([row]) => row.startsWith(start)) ?? []
-    if (scores === undefined) throw new Error([`no result for "${start}"`, ...warnings].join('; '))
-    return [name, ...columns.map(({ label }) => cellOf(scores[label], label !== BASELINE))]
+    const [balsa, etcd] = [scores?.[THIS_CHECKOUT.label], scores?.[BASELINE]]
+    if (!balsa || !etcd) throw new Error([`no result for "${start}"`, ...warnings].join('; '))
+    const advantage = advantageOf(balsa.ratio, name.includes('per second') ? 'higher' : 'lower')
+    return [name, formatNumber(balsa.median), formatNumber(etcd.median), advantage]
   })
-  const table = markdownTable(['', ...columns.map(({ title }) => title)], body)
+  const table = markdownTable(['', ...comparisonHead([THIS_CHECKOUT.label], `etcd ${etcdVersion}`)], body)
   return [table, ...warnings.map((warning) => `Warning: ${warning}.`)].join('\n\n')
 }
 
 export function throughputTable(builtin: readonly Row[], grpcJs: readonly Row[]): string {
-  const levels = levelsOf(builtin)
-  const cellsOf = (rows: readonly Row[], op: string): string[] =>
-    levels.map((inFlight) => {
-      const { opsPerSecond, p50, p99 } = find(rows, { op, inFlight })
-      return `${whole(opsPerSecond)} (${p50.toFixed(1)}, ${p99.toFixed(1)})`
-    })
-  const body = Object.entries({ put: 'Put', get: 'Get', 'lease-get': 'Lease read' }).flatMap(([op, name]) => [
-    [name, ...cellsOf(builtin, op)],
-    ['… on grpc-js', ...cellsOf(grpcJs, op)],
-  ])
-  return markdownTable(['In flight', ...levels.map(String)], body)
+  const body = Object.entries({ put: 'Put', get: 'Get', 'lease-get': 'Lease read' }).flatMap(([op, name]) =>
+    levelsOf(builtin).map((inFlight) => [
+      `${name}, ${inFlight} in flight`,
+      ...[builtin, grpcJs].flatMap((rows) => {
+        const { opsPerSecond, p50, p99 } = find(rows, { op, inFlight })
+        return [whole(opsPerSecond), p50.toFixed(1), p99.toFixed(1)]
+      }),
+    ]),
+  )
+  const latencies = ['Median (ms)', 'p99 (ms)']
+  return markdownTable(['', 'Per second', ...latencies, 'On grpc-js: per second', ...latencies], body)
 }
 
 export function failoverTable(outcomes: readonly Outcome[]): string {
@@ -102,17 +99,20 @@ export function failoverTable(outcomes: readonly Outcome[]): string {
   return markdownTable(['Fault', 'Median downtime (ms)', 'Failed puts'], rows)
 }
 
-/** Turns the rows of a grid into columns. */
-export function transposedTable(grid: readonly (readonly string[])[]): string {
-  const [head, ...rows] = grid[0]!.map((_, i) => grid.map((cells) => cells[i]!))
-  return markdownTable(head!, rows)
+/** Picks the run with the median p99 of each scenario, or one that failed. */
+export function medianRuns(summaries: readonly Summary[]): Summary[] {
+  return [...new Set(summaries.map(({ name }) => name))].map((name) => {
+    const runs = summaries.filter((summary) => summary.name === name)
+    const failed = runs.find(({ figures }) => figures === undefined)
+    return failed ?? runs.sort((a, b) => a.figures!.p99Ms - b.figures!.p99Ms)[runs.length >> 1]!
+  })
 }
 
 export function overloadTable(summaries: readonly Summary[], ofEtcd?: readonly Summary[]): string {
   const cellsOf = (summary: Summary | undefined): string[] => {
-    if (summary === undefined) return ['not run', '']
-    const { figures, problems } = summary
-    return figures ? [whole(figures.p99Ms), whole(figures.peakMiB)] : [`failed: ${problems[0]}`, '']
+    if (summary === undefined) return ['', '']
+    const { figures } = summary
+    return figures ? [whole(figures.p99Ms), whole(figures.peakMiB)] : [failureOf(summary), '']
   }
   const systems = Object.entries({ Balsa: summaries, ...(ofEtcd && { etcd: ofEtcd }) })
   const table = markdownTable(
@@ -129,10 +129,13 @@ export function overloadTable(summaries: readonly Summary[], ofEtcd?: readonly S
 export function deletesTable(keys: number, balsa: readonly Summary[], etcd: readonly Summary[]): string {
   // The campaign does not judge the heavy client, but a delete that did not finish has no rate.
   const successes = [`${keys} deleted`, 'ok; compaction: ok']
-  const cellsOf = ({ figures, problems }: Summary): string[] =>
-    figures && successes.includes(figures.heavy.outcome)
+  const cellsOf = (summary: Summary): string[] => {
+    const { figures } = summary
+    if (figures === undefined) return [failureOf(summary), '', '']
+    return successes.includes(figures.heavy.outcome)
       ? [keys / figures.heavy.seconds, figures.p99Ms, figures.staleP99Ms].map(whole)
-      : [`failed: ${figures?.heavy.outcome ?? problems.join(', ')}`, '', '']
+      : ['did not finish', '', '']
+  }
   return markdownTable(
     [`Deleting ${whole(keys)} keys`, 'Keys per second', "Another client's p99 (ms)", '… of stale reads (ms)'],
     [
@@ -141,6 +144,19 @@ export function deletesTable(keys: number, balsa: readonly Summary[], etcd: read
       ['etcd, atomic', ...cellsOf(find(etcd, { name: 'atomic-delete' }))],
     ],
   )
+}
+
+/** The kinds of problem of a scenario without figures, the worst first. */
+const FAILURES = [
+  [/OOM-killed|memory above/, 'out of memory'],
+  [/died/, 'a node crashed'],
+  [/leader changed/, 'an election'],
+  [/lost its lease/, 'a lost lease'],
+  [/had \d+ errors/, 'other calls failed'],
+] as const
+
+function failureOf({ problems }: Summary): string {
+  return FAILURES.find(([pattern]) => problems.some((problem) => pattern.test(problem)))?.[1] ?? 'failed'
 }
 
 const WATCH_ROWS = [
@@ -161,12 +177,9 @@ export function watchesTable(results: readonly WatchBenchResult[]): string {
 }
 
 export function archiveTable(results: Readonly<Record<string, string>>): string {
-  const rows = ['Without', 'With'].map((word) => {
-    const result = results[`steady load ${word.toLowerCase()} the archive`]
-    if (result === undefined) throw new Error('no result for the steady load')
-    return [`${word} an archive`, result]
-  })
-  return markdownTable(['', "The leader's CPU time"], rows)
+  const rows = Object.entries(results).filter(([name]) => name.startsWith('Steady load'))
+  if (rows.length === 0) throw new Error('no result for the steady load')
+  return markdownTable(['', 'Result'], rows)
 }
 
 /** Each step with its name on the page, and whether its time depends on the bytes instead of the keys. */

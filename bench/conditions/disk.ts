@@ -29,7 +29,10 @@ export function measureSlowSyncs(trial: Trial): Promise<void> {
       const times = new Map(subjects.map((subject) => [subject, [] as number[]]))
       for (let round = 0; round < scaled(ROUNDS); round++)
         for (const [{ cluster }, samples] of times) samples.push(...(await sample(cluster)))
-      for (const [subject, samples] of times) report(subject, row, percentilesOf(samples, [50, 90]))
+      for (const [subject, samples] of times) {
+        const [median, p90] = percentilesOf(samples, [50, 90])
+        for (const [name, ms] of Object.entries({ median, p90 })) report(subject, `${row}: ${name}`, ms!)
+      }
     }
     await Promise.all(subjects.map(checkLeader))
   })
@@ -46,11 +49,12 @@ export function measureWear({ contestants, scaled, report }: Trial): Promise<voi
         const before = nodes.map(totalsOf)
         await atRate(5, puts, (i) => put(cluster, nodes[0]!, i))
         const after = nodes.map(totalsOf)
-        const perPut = (name: keyof Totals): number[] =>
-          after.map((totals, i) => (totals[name] - before[i]![name]) / puts)
         await checkLeader(subject)
-        report(subject, 'Written (KB)', perPut('kilobytes'))
-        report(subject, 'Syncs', perPut('syncs'))
+        for (const [i, role] of ['the leader', 'a follower'].entries()) {
+          const perPut = (name: keyof Totals): number => (after[i]![name] - before[i]![name]) / puts
+          report(subject, `Written by ${role} (KB)`, perPut('kilobytes'))
+          report(subject, `Syncs of ${role}`, perPut('syncs'))
+        }
       }),
     ),
   )

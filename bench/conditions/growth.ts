@@ -54,11 +54,8 @@ async function grow(subject: Subject, { scaled, report, log }: Trial): Promise<v
     ['Data directory', 'diskMb'],
   ] as const
   for (const [row, name] of rows)
-    report(
-      subject,
-      row,
-      peaks.map((peak) => peak[name]),
-    )
+    for (const [i, third] of ['first', 'second', 'last'].entries())
+      report(subject, `${row}, ${third} third of the writes`, peaks[i]![name])
 }
 
 async function overwrite(cluster: Cluster, round: number, writes: number): Promise<void> {

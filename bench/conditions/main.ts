@@ -95,9 +95,9 @@ async function measure(part: Part): Promise<PartResult> {
   ]
   const figures: Figure[] = []
   const log = (text: string): void => console.error(`[${Math.round(process.uptime())} s] ${part}: ${text}`)
-  const report: Trial['report'] = ({ label }, row, values) => {
-    figures.push({ row, label, values })
-    log(`${label}: ${row}: ${cellOf(values)}`)
+  const report: Trial['report'] = ({ label }, row, value) => {
+    figures.push({ row, label, value })
+    log(`${label}: ${row}: ${cellOf(value)}`)
   }
   log('starting')
   await MEASURES[part]({ contestants, scaled, report, log })

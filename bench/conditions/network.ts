@@ -33,16 +33,14 @@ export function measureRegions(trial: Trial): Promise<void> {
     cluster.network.setLink(b, c, { roundTripMs: 80 })
     const count = scaled(SAMPLES)
     const rows: Record<string, (node: NodeProcess) => Promise<number[]>> = {
-      'One put at A; B; C': (node) => oneAtATime(count, (i) => timed(() => put(cluster, node, i))),
-      'One get at A; B; C': (node) => oneAtATime(count, () => timed(() => get(cluster, node))),
-      'A get at A; B; C, at 100 per second': (node) => atRate(100, scaled(200), () => get(cluster, node)),
-      'From a put at A to its watch event at A; B; C': (node) => timeEvents(cluster, node, count),
+      'One put': (node) => oneAtATime(count, (i) => timed(() => put(cluster, node, i))),
+      'One get': (node) => oneAtATime(count, () => timed(() => get(cluster, node))),
+      'One of 100 gets per second': (node) => atRate(100, scaled(200), () => get(cluster, node)),
+      'From a put at A to its watch event': (node) => timeEvents(cluster, node, count),
     }
-    for (const [row, sample] of Object.entries(rows)) {
-      const medians: number[] = []
-      for (const node of cluster.nodes) medians.push(medianOf(await sample(node)))
-      report(subject, row, medians)
-    }
+    for (const [row, sample] of Object.entries(rows))
+      for (const [i, node] of cluster.nodes.entries())
+        report(subject, `${row} at ${'ABC'[i]}`, medianOf(await sample(node)))
     if (cluster.name === 'balsa') await measureLibrary(subject, trial)
     await checkLeader(subject)
   })
@@ -90,9 +88,9 @@ async function measureLibrary(subject: Subject, { scaled, report }: Trial): Prom
       await lock.release()
       return lockMs
     })
-    report(subject, 'Taking a free lock at A', [medianOf(locks)])
+    report(subject, 'Taking a free lock at A', medianOf(locks))
     const runs = await oneAtATime(scaled(SAMPLES), (i) => timed(() => client.runOnce(`job-${i}`, () => {})))
-    report(subject, '`runOnce` of an empty task at A', [medianOf(runs)])
+    report(subject, '`runOnce` of an empty task at A', medianOf(runs))
   } finally {
     await client.close()
   }
@@ -115,6 +113,9 @@ export function measureLoss(trial: Trial): Promise<void> {
     })
     const times = await Promise.all(rows.map(([, call]) => atRate(20, scaled(400), call)))
     await checkLeader(subject)
-    for (const [i, [row]] of rows.entries()) report(subject, row, percentilesOf(times[i]!, [50, 90, 99]))
+    for (const [i, [row]] of rows.entries()) {
+      const [median, p90, p99] = percentilesOf(times[i]!, [50, 90, 99])
+      for (const [name, ms] of Object.entries({ median, p90, p99 })) report(subject, `${row}: ${name}`, ms!)
+    }
   })
 }

@@ -40,16 +40,21 @@ async function storm(subject: Subject, { scaled, report, log }: Trial): Promise<
   const eventMs = await timed(() => Promise.all([crowd.notified(), put(cluster, cluster.nodes[0]!)]))
 
   const putMs = puts.map(({ ms }) => ms)
-  report(subject, 'Until half; all are watching again (s)', percentilesOf(seconds, [50, 100]))
-  report(subject, "The nodes' CPU time per client (ms)", [stormCpuMs / clients])
-  report(subject, 'Peak memory of a node (MB)', [memory.peak().anonymousMb])
-  report(subject, "Another client's puts: median; longest (ms)", percentilesOf(putMs, [50, 100]))
-  report(subject, 'Failed connections; failed puts; elections', [
-    crowd.failures,
-    puts.filter(({ hasFailed }) => hasFailed).length,
-    (await cluster.term()) - term,
-  ])
-  report(subject, 'Afterward, one event reaches all (ms)', [eventMs])
+  const [halfSeconds, allSeconds] = percentilesOf(seconds, [50, 100])
+  const [medianMs, longestMs] = percentilesOf(putMs, [50, 100])
+  const figures = {
+    'Until half are watching again (s)': halfSeconds!,
+    'Until all are (s)': allSeconds!,
+    "The nodes' CPU time per client (ms)": stormCpuMs / clients,
+    'Peak memory of a node (MB)': memory.peak().anonymousMb,
+    "Another client's median put (ms)": medianMs!,
+    'Its longest put (ms)': longestMs!,
+    'Failed connections': crowd.failures,
+    'Failed puts': puts.filter(({ hasFailed }) => hasFailed).length,
+    Elections: (await cluster.term()) - term,
+    'Afterward, one event reaches all (ms)': eventMs,
+  }
+  for (const [row, value] of Object.entries(figures)) report(subject, row, value)
 }
 
 /** Resolves once it is connected, to a function that stops it. */

@@ -16,7 +16,7 @@ export interface Trial {
   readonly contestants: readonly Contestant[]
   /** Applies `--scale` to a count. The result is at least 1. */
   readonly scaled: (count: number) => number
-  readonly report: (subject: Subject, row: string, values: readonly number[]) => void
+  readonly report: (subject: Subject, row: string, value: number) => void
   readonly log: (text: string) => void
 }
 

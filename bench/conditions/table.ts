@@ -1,15 +1,15 @@
+import { titleOf } from '../all/comparison.ts'
 import { markdownTable } from '../all/page.ts'
-import { THIS_CHECKOUT } from '../etcd/contestants.ts'
 import { formatNumber } from '../statistics.ts'
 
 /** The first heading of each part's table. */
 const HEADINGS = Object.freeze({
   regions: 'Three regions: median (ms)',
-  loss: '1% packet loss: median; p90; p99 (ms)',
-  syncs: 'Syncs of 10 ms: median; p90 (ms)',
-  wear: 'Per put, at the leader; at a follower',
+  loss: 'With 1% packet loss (ms)',
+  syncs: 'With syncs of 10 ms (ms)',
+  wear: 'Per put',
   reconnect: 'All clients reconnect',
-  growth: 'Peak in each third of the writes (MB)',
+  growth: 'Peak (MB)',
 })
 
 export type Part = keyof typeof HEADINGS
@@ -19,7 +19,7 @@ export const PARTS = Object.freeze(Object.keys(HEADINGS) as Part[])
 export interface Figure {
   readonly row: string
   readonly label: string
-  readonly values: readonly number[]
+  readonly value: number
 }
 
 export interface PartResult {
@@ -30,16 +30,17 @@ export interface PartResult {
 }
 
 export function conditionsTable({ part, labels, figures }: PartResult): string {
-  const valuesOf = (row: string, label: string): readonly number[] =>
-    figures.find((figure) => figure.row === row && figure.label === label)?.values ?? []
+  const textOf = (row: string, label: string): string => {
+    const found = figures.find((figure) => figure.row === row && figure.label === label)
+    return found ? cellOf(found.value) : ''
+  }
   const rows = [...new Set(figures.map(({ row }) => row))]
   return markdownTable(
-    [HEADINGS[part], ...labels.map((label) => (label === THIS_CHECKOUT.label ? 'Balsa' : label))],
-    rows.map((row) => [row, ...labels.map((label) => cellOf(valuesOf(row, label)))]),
+    [HEADINGS[part], ...labels.map(titleOf)],
+    rows.map((row) => [row, ...labels.map((label) => textOf(row, label))]),
   )
 }
 
-export function cellOf(values: readonly number[]): string {
-  const areCounts = values.every(Number.isInteger)
-  return values.map((value) => (areCounts ? value.toLocaleString('en-US') : formatNumber(value))).join('; ')
+export function cellOf(value: number): string {
+  return Number.isInteger(value) ? value.toLocaleString('en-US') : formatNumber(value)
 }

@@ -1,7 +1,6 @@
 import { markdownTable } from '../all/page.ts'
 import { formatNumber, spreadOf } from '../statistics.ts'
 import type { FaultResult } from './faults.ts'
-import type { Failure } from './go-client.ts'
 import { hasSlowCall } from './goals.ts'
 import type { SweepResult } from './sweep.ts'
 
@@ -13,24 +12,19 @@ type Row = readonly [name: string, figure: Figure]
 /** Has a column for each system. */
 export function faultsTable(results: readonly FaultResult[]): string {
   const systems = distinct(results.map(({ system }) => system))
-  const errors = distinct(results.flatMap(({ failures }) => failures.map(errorOf))).sort()
   const faults = distinct(results.map(({ fault }) => fault)).sort()
   const rows: Row[] = [
     ['Faults', total(() => 1)],
     ['Calls', total(({ calls }) => calls)],
     ['Failed calls', total(({ failures }) => failures.length)],
-    ...errors.map((error): Row => [
-      error,
-      total(({ failures }) => failures.filter((it) => errorOf(it) === error).length),
-    ]),
     ['Writes applied twice', total(({ duplicated }) => duplicated.length)],
     ['Acknowledged writes lost', total(({ lost }) => lost.length)],
     ...faults.map((fault): Row => [`Median election after a ${fault} (ms)`, medianElection(fault)]),
     [
-      'Longest call beyond its election (ms)',
+      'Longest call, minus the election (ms)',
       (all) => Math.max(...all.map((it) => it.longestMs - it.electionMs)),
     ],
-    ['Faults with a call over a second beyond', (all) => all.filter(hasSlowCall).length],
+    ['Faults in which that exceeded a second', (all) => all.filter(hasSlowCall).length],
   ]
   const columns = systems.map((system) => results.filter((it) => it.system === system))
   return markdownTable(
@@ -43,20 +37,26 @@ export function sweepTable(results: readonly SweepResult[]): string {
   const systems = distinct(results.map(({ system }) => system))
   const cellsOf = ({ medianMs, normalMs, hasLeaderMoved }: SweepResult): string[] => [
     formatNumber(medianMs),
-    (medianMs / normalMs).toFixed(1),
+    formatNumber(normalMs),
     hasLeaderMoved ? 'moved' : 'stayed',
   ]
   return markdownTable(
-    ['Slow node', ...systems.flatMap((system) => [`${TITLES[system]} (ms)`, '× normal', 'Leader'])],
+    ['Median put', ...systems.flatMap((system) => [`${TITLES[system]} (ms)`, 'If healthy', 'Leader'])],
     distinct(results.map(({ name }) => name)).map((name) => [
-      name,
+      describe(name),
       ...results.filter((it) => it.name === name).flatMap(cellsOf),
     ]),
   )
 }
 
-function errorOf({ message, requiresLeader }: Failure): string {
-  return `… \`${message}\`${requiresLeader ? ', leader required' : ''}`
+/** Puts the name of a case into words. */
+function describe(name: string): string {
+  return name
+    .replace(/^leader, /, 'The leader')
+    .replace(/^follower, /, 'A follower')
+    .replace(/sync \+(.*)/, "'s syncs take $1 longer")
+    .replace(/round trip \+(.*)/, "'s round trips take $1 longer")
+    .replace(/loss (.*)/, ' loses $1 of its packets')
 }
 
 function total(count: (result: FaultResult) => number): Figure {

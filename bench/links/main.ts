@@ -43,7 +43,8 @@ const columns: string[] = []
 const rows = NAMES.filter((name) => only.includes(name)).map((name) => ({ name, seconds: [] as number[] }))
 for (const build of [THIS_CHECKOUT, ...contestant]) {
   for (const roundTripMs of roundTrips) {
-    const column = `${build.label}, ${roundTripMs} ms`
+    const link = roundTripMs === 0 ? 'Loopback' : `Round trip of ${roundTripMs} ms`
+    const column = contestant.length === 0 ? link : `${link}, ${build.label}`
     columns.push(column)
     await withTrial({ build, keys, valueBytes, roundTripMs }, async (trial) => {
       for (const { name, seconds } of rows) {

@@ -9,7 +9,7 @@ import { checkPrerequisites } from '../etcd/preconditions.ts'
 import { listOf, wholeNumber } from '../option-parsers.ts'
 import { buildDriver, startDriver } from './driver.ts'
 import { compare, type Plan } from './measure.ts'
-import { workloadTables } from './table.ts'
+import { ceilingTable, workloadTables } from './table.ts'
 
 /** One page of a list. */
 const MIN_KEYS = 500
@@ -86,7 +86,8 @@ async function main(): Promise<void> {
   const builds = [THIS_CHECKOUT, ...(options.contestant ?? [])]
   const results = await compare(builds, workloads, options).finally(removeData)
   if (options.json) for (const result of results) console.log(JSON.stringify(result))
-  else console.log(await formatted(workloadTables(results), 'workloads.md'))
+  else
+    console.log(await formatted(`${workloadTables(results)}\n\n${ceilingTable(results[1]!)}`, 'workloads.md'))
 }
 
 async function findProblem(): Promise<string | undefined> {

@@ -63,10 +63,8 @@ async function measureAll(
   workloads: readonly string[],
   { keys, rounds }: Plan,
 ): Promise<Result[]> {
-  const emptyMb: number[] = []
   for (const subject of subjects) {
     await settle(subject)
-    emptyMb.push(memoryMbOf(subject))
     log(`filling ${subject.label} with ${keys} keys`)
     await subject.driver.send('fill')
   }
@@ -84,10 +82,9 @@ async function measureAll(
       }
     }
   }
-  return subjects.map((subject, i) => ({
+  return subjects.map((subject) => ({
     label: subject.label,
     samples: subject.samples,
-    emptyMb: emptyMb[i]!,
     peakMb: subject.peak.peak().anonymousMb,
     finalMb: memoryMbOf(subject),
   }))

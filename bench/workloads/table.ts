@@ -1,5 +1,5 @@
+import { advantageOf, comparisonHead } from '../all/comparison.ts'
 import { markdownTable } from '../all/page.ts'
-import { THIS_CHECKOUT } from '../etcd/contestants.ts'
 import { formatNumber, spreadOf } from '../statistics.ts'
 import { ratioChart } from './chart.ts'
 
@@ -18,44 +18,45 @@ export interface Sample {
 export interface Result {
   readonly label: string
   readonly samples: readonly Sample[]
-  readonly emptyMb: number
   readonly peakMb: number
   readonly finalMb: number
 }
 
 const METRICS = [
-  ['rate', 'Calls/s'],
+  ['rate', 'Calls per second'],
   ['p99Ms', 'p99 (ms)'],
   ['cpuUs', 'CPU per call (µs)'],
 ] as const
 
 const MEMORY = [
-  ['emptyMb', 'Idle and empty'],
   ['peakMb', 'Peak'],
   ['finalMb', 'Idle after the last workload'],
 ] as const
 
-/** Formats the medians and the memory in Markdown, with ratios to the first result in parentheses. */
-export function workloadTables(results: readonly Result[]): string {
-  const labels = results.map(({ label }) => (label === THIS_CHECKOUT.label ? 'Balsa' : label))
-  const head = METRICS.flatMap(([, title]) => labels.with(0, `${title}: ${labels[0]!}`))
-  const workloads = new Set(results[0]!.samples.map(({ workload }) => workload))
-  const rows = [...workloads].map((workload) => [
-    workload,
-    ...METRICS.flatMap(([metric]) => withRatios(results.map((result) => medianOf(result, workload, metric)))),
-  ])
-  const memory = MEMORY.map(([field, title]) => [
-    title,
-    ...withRatios(
-      results.map((result) => result[field]),
-      String,
-    ),
-  ])
-  return [
-    markdownTable(['Workload', ...head], rows),
-    markdownTable(['Memory of the largest node (MB)', ...labels], memory),
-    ceilingTable(results[1]!, [...workloads]),
-  ].join('\n\n')
+/** The workloads in which a single thread is the limit, rather than a caller's round trips. */
+const SATURATING = /^(Get a random key|List 100 keys|Update \S+ K?B, watched|Put a random key.*)$/
+
+/** Formats the medians and the memory in Markdown. The first result is etcd's. */
+export function workloadTables([etcd, ...builds]: readonly Result[]): string {
+  const head = comparisonHead(builds.map(({ label }) => label))
+  const cellsOf = (
+    figureOf: (result: Result) => number,
+    better: 'higher' | 'lower',
+    format = formatNumber,
+  ): string[] => [
+    ...[...builds, etcd!].map((result) => format(figureOf(result))),
+    ...builds.map((build) => advantageOf(figureOf(build) / figureOf(etcd!), better)),
+  ]
+  const tables = METRICS.map(([metric, title]) => {
+    const better = metric === 'rate' ? 'higher' : 'lower'
+    const rows = workloadsOf(etcd!).map((name) => [
+      name,
+      ...cellsOf((each) => medianOf(each, name, metric), better),
+    ])
+    return markdownTable([title, ...head], rows)
+  })
+  const memory = MEMORY.map(([field, title]) => [title, ...cellsOf((each) => each[field], 'lower', String)])
+  return [...tables, markdownTable(['Memory of the largest node (MB)', ...head], memory)].join('\n\n')
 }
 
 /** Draws the rates of the first build, relative to etcd's. */
@@ -67,12 +68,16 @@ export function workloadChart([etcd, build]: readonly Result[]): string {
 }
 
 /** The busiest thread limits the cluster's rate on any number of cores of this speed. */
-function ceilingTable(result: Result, workloads: readonly string[]): string {
+export function ceilingTable(result: Result): string {
+  const workloads = workloadsOf(result).filter((name) => SATURATING.test(name))
   const rows = workloads.map((workload) => {
     const threadUs = medianOf(result, workload, 'threadUs')
     return [workload, formatNumber(threadUs), Number((1e6 / threadUs).toPrecision(2)).toLocaleString('en-US')]
   })
-  return markdownTable(["Balsa's busiest JavaScript thread", 'CPU per call (µs)', 'Calls/s, at most'], rows)
+  return markdownTable(
+    ["Balsa's busiest JavaScript thread", 'CPU per call (µs)', 'Calls per second, at most'],
+    rows,
+  )
 }
 
 function medianOf({ samples }: Result, workload: string, metric: Exclude<keyof Sample, 'workload'>): number {
@@ -80,9 +85,6 @@ function medianOf({ samples }: Result, workload: string, metric: Exclude<keyof S
   return spreadOf(rounds.map((sample) => sample[metric])).median
 }
 
-function withRatios(values: readonly number[], format = formatNumber): string[] {
-  const baseline = values[0]!
-  return values.map((value, i) =>
-    i === 0 || baseline === 0 ? format(value) : `${format(value)} (${(value / baseline).toFixed(2)})`,
-  )
+function workloadsOf({ samples }: Result): string[] {
+  return [...new Set(samples.map(({ workload }) => workload))]
 }

@@ -11,24 +11,24 @@ const TIMEOUT_MS = 40_000
 export const HEAVY_WRITES: readonly Scenario[] = Object.freeze([
   {
     name: 'quota-transactions',
-    title: 'Transactions of 8,000 deletes and conditions under a quota',
+    title: 'Very large transactions under a quota',
     needsLibrary: true,
     run: withClient(transactUnderQuota),
   },
   {
     name: 'old-revisions',
-    title: 'A put with 160 ranges over 50 old values of 1 MiB',
+    title: 'A transaction that reads many old values',
     run: readOldRevisions,
   },
   {
     name: 'kept-responses',
-    title: '240 clients each fail a compare-and-swap on 1 MiB',
+    title: 'Many clients contend for a value of 1 MiB',
     needsLibrary: true,
     run: failComparisons,
   },
   {
     name: 'growing-keys',
-    title: '9,000 keys of 2 KB, longer in each of 11 rounds',
+    title: 'Thousands of very long keys',
     needsLibrary: true,
     isLastOnCluster: true,
     run: withClient(churnKeys),

@@ -36,8 +36,8 @@ type Percentiles = Readonly<Record<'put' | 'get', number>>
 type Load = (address: string, started: () => void) => Promise<string>
 
 const FLOODS: Readonly<Record<string, Load>> = Object.freeze({
-  library: floodWithLibrary,
-  'etcd API, ignoring errors': (address, started) => putWithEtcd(address, started),
+  'The library': floodWithLibrary,
+  'An etcd client that ignores errors': (address, started) => putWithEtcd(address, started),
 })
 
 /** Rejects if a node exits, or a call of the neighbor fails. */
@@ -64,30 +64,31 @@ export async function measureRateLimit(
     const rates = { requestsPerSecond: REQUESTS_PER_SECOND, bytesPerSecond: 0 }
     return setLimit({ action, rateLimit: { subject: 'flood', ...rates, mode: 'enforce' } }, operator)
   }
-  const rows = new Map<string, { readonly outcome: string; readonly p99: Percentiles }[]>()
+  const rows = new Map<string, Percentiles[]>()
   const record = async (title: string, load?: Load): Promise<void> => {
     await waitUntilIdle(pids, MAX_SETTLE_MS)
     let started = (): void => {}
     const start =
       load && new Promise<void>((resolve) => (started = resolve)).then(() => sleep(RAMP_SECONDS * 1000))
     const measured = Promise.resolve(start).then(() => measure(neighbor, MEASURED_SECONDS))
-    const [outcome = '', p99] = await Promise.all([load?.(address, started), measured])
+    const [outcome, p99] = await Promise.all([load?.(address, started), measured])
     requireNone(cluster.nodes.filter((node) => !node.isRunning).length, 'nodes exited')
-    rows.set(title, [...(rows.get(title) ?? []), { outcome, p99 }])
+    if (outcome !== undefined) console.error(`${title}: ${outcome}`)
+    rows.set(title, [...(rows.get(title) ?? []), p99])
   }
 
   await measure(neighbor, WARM_UP_SECONDS)
   // The limited floods come first, so that the checkpoints and compactions of the others do not count against them.
   await setFloodLimit('setRateLimit')
-  const limitedTitle = (name: string): string => `${name}, limited to ${REQUESTS_PER_SECOND}/s`
+  const limitedTitle = (name: string): string => `${name}, limited to ${REQUESTS_PER_SECOND} per second`
   for (let round = 1; round <= rounds; round++) {
-    await record('none')
+    await record('None')
     for (const [name, flood] of Object.entries(FLOODS)) await record(limitedTitle(name), flood)
     // What the permitted writes alone do to the neighbor.
-    await record('etcd API, within the limit', (node, started) =>
+    await record('An etcd client that stays within that limit', (node, started) =>
       putWithEtcd(node, started, REQUESTS_PER_SECOND),
     )
-    const latest = Array.from(rows.values(), (row) => row.at(-1)!.p99)
+    const latest = Array.from(rows.values(), (row) => row.at(-1)!)
     const figures = latest.map(({ put, get }) => `${put.toFixed(1)}/${get.toFixed(1)}`)
     console.error(`round ${round} of ${rounds}, put/get p99 in ms: ${figures.join(', ')}`)
   }
@@ -95,15 +96,15 @@ export async function measureRateLimit(
   for (const [name, flood] of Object.entries(FLOODS)) await record(`${name}, unlimited`, flood)
 
   const medianOf = (title: string, kind: keyof Percentiles): number =>
-    percentileOf(Float64Array.from(rows.get(title)!, ({ p99 }) => p99[kind]).sort(), 50)
+    percentileOf(Float64Array.from(rows.get(title)!, (p99) => p99[kind]).sort(), 50)
   const slowdownOf = (title: string, kind: keyof Percentiles): number =>
-    medianOf(title, kind) / medianOf('none', kind)
-  const body = Array.from(rows, ([title, measurements]) => {
-    const cell = (kind: keyof Percentiles): string =>
-      `${medianOf(title, kind).toFixed(1)} (${slowdownOf(title, kind).toFixed(1)}x)`
-    return [title, measurements.at(-1)!.outcome, cell('put'), cell('get')]
-  })
-  const markdown = markdownTable(['Load', 'Its outcome', "Neighbor's put p99 (ms)", 'Get p99 (ms)'], body)
+    medianOf(title, kind) / medianOf('None', kind)
+  const body = [...rows.keys()].map((title) => [
+    title,
+    medianOf(title, 'put').toFixed(1),
+    medianOf(title, 'get').toFixed(1),
+  ])
+  const markdown = markdownTable(['Load', "The neighbor's put p99 (ms)", 'Get p99 (ms)'], body)
   const problems = Object.keys(FLOODS)
     .map(limitedTitle)
     .flatMap((title) => {

@@ -36,7 +36,7 @@ interface Options {
   readonly systems: readonly System[]
   readonly faults: readonly Fault[]
   readonly clients: readonly ClientName[]
-  readonly json?: string
+  readonly json?: string | true
 }
 
 /** Makes a directory in the cache, unless an earlier run has. `make` gets a scratch directory, and returns the result. */
@@ -100,7 +100,7 @@ const options = new Command('npm run campaign -- stale-nodes')
   .addOption(selection('systems', SYSTEMS))
   .addOption(selection('faults', FAULTS))
   .addOption(selection('clients', CLIENTS))
-  .option('--json <file>', 'also write all cells to this file')
+  .option('--json [file]', 'also write all cells to this file, or print them')
   .parse()
   .opts<Options>()
 
@@ -113,7 +113,8 @@ for (const row of rows) {
   if (measured === undefined) notRun++
   else cells.push(...measured)
 }
-if (options.json !== undefined) await writeFile(options.json, JSON.stringify(cells))
+if (options.json === true) console.log(JSON.stringify({ cells }))
+else if (options.json !== undefined) await writeFile(options.json, JSON.stringify(cells))
 const violations = violationsOf(cells)
 const failedCells = new Set(violations.map((line) => line.split(':')[0])).size
 const passed = cells.filter(({ system }) => system === 'current').length - failedCells

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
+import { impairedTable, staleTable } from '../../bench/all/client-tables.ts'
 import { markdownTable, missingBlocks, readPages, withSection, writePages } from '../../bench/all/page.ts'
 import { SECTIONS } from '../../bench/all/sections.ts'
 import {
@@ -9,10 +10,10 @@ import {
   duelTable,
   failoverTable,
   largeTable,
+  medianRuns,
   overloadTable,
   recoveryTable,
   throughputTable,
-  transposedTable,
 } from '../../bench/all/tables.ts'
 import { ROUNDS } from '../../bench/availability/rounds.ts'
 import { Scoreboard } from '../../bench/etcd/scoreboard.ts'
@@ -90,8 +91,9 @@ describe('the tables of the performance page', () => {
     }
     scores.warn('etcd: the leader changed')
     const lines = duelTable(scores.toJSON(), '3.7.4').split('\n')
-    assert.equal(lines[0], '|  | etcd 3.7.4 | Balsa |')
-    assert.ok(lines.includes('| Idle memory (MB) | 2.00 | 3.00 (1.50) |'))
+    assert.equal(lines[0], '|  | Balsa | etcd 3.7.4 | Advantage |')
+    assert.ok(lines.includes('| Idle memory (MB) | 3.00 | 2.00 | 0.67 |'))
+    assert.ok(lines.includes('| Gets per second, leader | 3.00 | 2.00 | 1.50 |'))
     assert.equal(lines.at(-1), 'Warning: etcd: the leader changed.')
     assert.throws(() => duelTable({ rows: {}, warnings: [] }, '3.7.4'), /no result/)
   })
@@ -103,7 +105,7 @@ describe('the tables of the performance page', () => {
     const slower = rows.map((row) => ({ ...row, opsPerSecond: row.opsPerSecond / 2 }))
     assert.match(
       throughputTable(rows, slower),
-      /^\| Lease read \| 3,000 \(0\.2, 11\.0\) \|\n\| … on grpc-js \| 1,500 /m,
+      /^\| Lease read, 1 in flight \| 3,000 \| 0\.2 \| 11\.0 \| 1,500 /m,
     )
   })
 
@@ -114,11 +116,8 @@ describe('the tables of the performance page', () => {
 
   it('show what went wrong under overload, instead of the figures', () => {
     const failed = { name: 'a', title: 'Flood', cgroup: false, problems: ['n1 died'] }
-    assert.match(
-      overloadTable([failed], []),
-      /\| Flood \| failed: n1 died \| +\| not run \| +\|\n\n.*no cgroup/,
-    )
-    assert.match(overloadTable([passed('a', 'ok')], [failed]), /120 \| 99 \| failed: n1 died \| +\|$/)
+    assert.match(overloadTable([failed], []), /\| Flood \| a node crashed \| +\| +\| +\|\n\n.*no cgroup/)
+    assert.match(overloadTable([passed('a', 'ok')], [failed]), /120 \| 99 \| a node crashed \| +\|$/)
     assert.match(overloadTable([passed('a', 'ok')]), /120 \| 99 \|$/)
   })
 
@@ -131,19 +130,43 @@ describe('the tables of the performance page', () => {
       [
         '| Balsa, in batches | 2,000 | 120 | 7 |',
         '| Balsa, atomic | 2,000 | 120 | 7 |',
-        '| etcd, atomic | failed: unfinished |  |  |',
+        '| etcd, atomic | did not finish |  |  |',
       ],
     )
   })
 
-  it('give each client of an impaired node a row', () => {
-    assert.equal(
-      transposedTable([
-        ['Wait', 'calls', 'go'],
-        ['paused', '1', '2'],
-      ]),
-      '| Wait | paused |\n| --- | --: |\n| calls | 1 |\n| go | 2 |',
-    )
+  it('show the median run of a scenario, unless one failed', () => {
+    const runOf = (name: string, p99Ms: number): Summary => {
+      const summary = passed(name, 'ok')
+      return { ...summary, figures: { ...summary.figures!, p99Ms } }
+    }
+    const failed = { name: 'b', title: 'b', cgroup: true, problems: ['n1 died'] }
+    const runs = [runOf('a', 300), runOf('b', 1), runOf('a', 9), failed, runOf('a', 80), runOf('b', 2)]
+    assert.deepEqual(medianRuns(runs), [runOf('a', 80), failed])
+  })
+
+  it('give each client of an impaired node a row, in words', () => {
+    const table = impairedTable([
+      ['Wait', 'calls via nginx', 'go'],
+      ['paused, leader', '1.0', '**> 30**'],
+    ])
+    assert.deepEqual(table.split('\n'), [
+      '| Wait | Paused |',
+      '| --- | --: |',
+      "| The library's calls, through nginx | 1.0 |",
+      '| The Go example | over 30 |',
+    ])
+    assert.throws(() => impairedTable([['Wait', 'rust']]), /no words for "rust"/)
+  })
+
+  it("show a stock client's longer wait behind a load balancer", () => {
+    const cell = { system: 'current', fault: 'hung', client: 'etcd3', entrance: 'service' }
+    const table = staleTable([
+      { ...cell, entrance: 'one', waitsMs: { write: 9000, watch: 9000 } },
+      { ...cell, waitsMs: { write: 1000, watch: 2000 } },
+      { ...cell, system: 'etcd', waitsMs: { write: 4000, watch: 3000 } },
+    ])
+    assert.ok(table.endsWith('| etcd3 for Node.js | 2.0 | 4.0 |'), table)
   })
 
   it('show recovery times per gigabyte, beside those of etcd', () => {

@@ -17,14 +17,14 @@ describe('the benchmark of real conditions', () => {
 
   it('puts figures in their columns in whatever order they arrive, and leaves missing ones empty', () => {
     const figures = [
-      { row: 'Put', label: 'etcd', values: [33.24, 102.6] },
-      { row: 'Put', label: 'balsa', values: [0, 1200] },
-      { row: 'Lock', label: 'balsa', values: [1.5] },
+      { row: 'Put', label: 'etcd', value: 33.24 },
+      { row: 'Put', label: 'balsa', value: 1200 },
+      { row: 'Lock', label: 'balsa', value: 1.5 },
     ]
     assert.deepEqual(conditionsTable({ part: 'regions', labels: ['balsa', 'etcd'], figures }).split('\n'), [
       '| Three regions: median (ms) | Balsa | etcd |',
       '| --- | --: | --: |',
-      '| Put | 0; 1,200 | 33.2; 103 |',
+      '| Put | 1,200 | 33.2 |',
       '| Lock | 1.50 |  |',
     ])
   })

@@ -53,7 +53,7 @@ describe('the failover benchmark', () => {
       { ...CLEAN, system: 'etcd', failures: [REFUSAL, REFUSAL], longestMs: 7000 },
     ])
     assert.match(table, /Calls \| 100 \| 50 \|/)
-    assert.match(table, /`no leader`, leader required \| 0 \| 2 \|/)
-    assert.match(table, /beyond its election \(ms\) \| 1,000 \| 6,800 \|/)
+    assert.match(table, /Failed calls \| 0 \| 2 \|/)
+    assert.match(table, /minus the election \(ms\) \| 1,000 \| 6,800 \|/)
   })
 })

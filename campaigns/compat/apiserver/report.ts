@@ -6,14 +6,15 @@ const FIGURES: Readonly<Record<string, (seen: Observations) => string>> = {
   'Failed requests': ({ failures }) => count(failures.length),
   'Last failure after a fault (s)': ({ failures }) =>
     failures.length > 0
-      ? seconds(lastFailureMs(failures)) + (failures.some(({ isAtEnd }) => isAtEnd) ? ' (end of run)' : '')
+      ? (failures.some(({ isAtEnd }) => isAtEnd) ? 'over ' : '') + seconds(lastFailureMs(failures))
       : 'none',
   'Longest request (s)': ({ maxRequestMs }) => seconds(maxRequestMs),
   'Longest time between Lease renewals (s)': ({ maxRenewalGapMs }) => seconds(maxRenewalGapMs),
-  'Failed `/readyz` probes': ({ failedProbes, probes }) => `${failedProbes.length} of ${probes}`,
+  'Failed `/readyz` probes (%)': ({ failedProbes, probes }) =>
+    count(Math.ceil((100 * failedProbes.length) / probes)),
   'Watches that ended': ({ endedWatches }) => count(endedWatches),
   'Longest wait for a watch event (s)': ({ maxEventDelayMs, missingEvents }) =>
-    seconds(maxEventDelayMs) + (missingEvents > 0 ? ' (end of run)' : ''),
+    (missingEvents > 0 ? 'over ' : '') + seconds(maxEventDelayMs),
   'Watch events not delivered': ({ missingEvents }) => count(missingEvents),
   'Writes lost or applied twice': ({ anomalies }) => count(anomalies.length),
 }
