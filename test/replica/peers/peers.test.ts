@@ -139,6 +139,16 @@ describe('peers', () => {
     assert.deepEqual(reconnected, ['n2'])
   })
 
+  it('that connected before the feature level passed theirs must repeat their handshake', async () => {
+    const { machine, peers, reconnected } = await Fixture.create()
+    peers.connected({ ...n2(7), featureLevel: 0 })
+    peers.recheckLevels()
+    assert.deepEqual(reconnected, [])
+    machine.featureLevel = 1
+    peers.recheckLevels()
+    assert.deepEqual(reconnected, ['n2'])
+  })
+
   it('that connect concurrently under one name are not both treated as the first', async () => {
     const { peers } = await Fixture.create()
     const [first, second] = await Promise.all([7, 8].map((incarnation) => peers.admit(n2(incarnation))))
