@@ -41,7 +41,8 @@ export interface StaleCell {
 }
 
 /** @param grid a row of clients, and then a row of cells for each impairment */
-export function impairedTable([[title, ...clients] = [], ...rows]: readonly (readonly string[])[]): string {
+export function impairedTable([head, ...rows]: readonly (readonly string[])[]): string {
+  const [title, ...clients] = head!
   const textOf = (cell: string): string =>
     cell.replaceAll('*', '').replace('>', 'over').replace('error', 'failed').replace('n/a', '')
   return markdownTable(
