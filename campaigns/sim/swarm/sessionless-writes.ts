@@ -17,7 +17,6 @@ import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import { etcdLeaseGrant, forBalsa, forEtcd, kvWrite, type Translation } from '../workload/unary-apis.ts'
 import type { WorldView } from '../world-view.ts'
 import { NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
-import type { StalenessState } from '../../../src/replica/lifecycle/staleness.ts'
 
 const KEY = `${UNTRACKED_PREFIX}once`
 const COUNTER = Buffer.from(`${UNTRACKED_PREFIX}once counted`)
@@ -29,7 +28,9 @@ const LARGE_BYTES = 257 * 1024
 const markOf = (number: number): string => `sessionless ${number};`
 
 /** Each write has its number in its log entry. */
-const KINDS: readonly (readonly [weight: number, (number: number) => Translation])[] = [
+type Kind = readonly [weight: number, (number: number) => Translation]
+
+const SMALL_KINDS: readonly Kind[] = [
   [3, (number) => forEtcd({ type: 'put', key: KEY, value: markOf(number) })],
   [1, (number) => forEtcd({ type: 'delete', key: KEY + markOf(number) })],
   [1, (number) => etcdLeaseGrant(FIRST_LEASE + BigInt(number))],
@@ -53,6 +54,10 @@ const KINDS: readonly (readonly [weight: number, (number: number) => Translation
   ],
   [1, (number) => kvWrite({ type: 'grantLease', lease: FIRST_LEASE + BigInt(number), ttlMs: 500 })],
   [1, (number) => kvWrite({ type: 'revokeLease', lease: FIRST_LEASE + BigInt(number) })],
+]
+
+const ALL_KINDS: readonly Kind[] = [
+  ...SMALL_KINDS,
   [
     1,
     (number) =>
@@ -97,11 +102,14 @@ export class SessionlessWrites {
    * @param survivors the nodes that stay with a working majority, so that they cannot run out of time
    */
   burst(withinMs: number, survivors: readonly SimulatedNode[] = []): void {
+    // On a narrow link, the copies of two large writes can take longer than any call waits.
+    const needsRoom = survivors.length > 0 && this.#world.plan.swarm!.features.has('bandwidth')
+    const kinds = needsRoom ? SMALL_KINDS : ALL_KINDS
     for (const node of this.#world.nodes) {
       for (let i = 0; i < 3; i++) {
         this.pending++
         this.#world.events.after(this.#rng.between(0, withinMs), () =>
-          this.#send(node, survivors.includes(node)),
+          this.#send(node, kinds, survivors.includes(node)),
         )
       }
     }
@@ -118,10 +126,10 @@ export class SessionlessWrites {
     this.#checkRefusal(write)
   }
 
-  #send(node: SimulatedNode, isSurvivor: boolean): void {
+  #send(node: SimulatedNode, kinds: readonly Kind[], isSurvivor: boolean): void {
     const [world, rng] = [this.#world, this.#rng]
     const number = this.#writes.size + 1
-    const translation = rng.weighted(KINDS, ([weight]) => weight)[1](number)
+    const translation = rng.weighted(kinds, ([weight]) => weight)[1](number)
     const { path, request } = translation
     const write: Write = { name: `write ${number} (${path} at ${node.id})` }
     this.#writes.set(number, write)
@@ -131,12 +139,9 @@ export class SessionlessWrites {
     // A node that catches up may be removed or stale so briefly that it has recovered when its refusal arrives.
     let mayRefuse = needsLeader
     const { events, servingGuard } = node.replica ?? {}
-    // On a narrow link, a few large entries can put a survivor seconds behind the majority.
-    const isNarrow = world.plan.swarm!.features.has('bandwidth')
-    const mayBe = (state: StalenessState): boolean => !isSurvivor || (isNarrow && state === 'behind')
     const subscriptions = [
       events?.applied.observe(() => void (mayRefuse ||= servingGuard?.refusal !== undefined)),
-      events?.stale.observe((state) => void (mayRefuse ||= state !== 'current' && mayBe(state))),
+      events?.stale.observe((state) => void (mayRefuse ||= state !== 'current' && !isSurvivor)),
     ]
     let isOver = false
     const end = (): void => {
