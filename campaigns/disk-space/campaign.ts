@@ -36,7 +36,13 @@ const NODE_FLAGS = {
 const UNDER_LOAD = { times: 3, moreBytes: 64 * MIB }
 const AT_REST = { times: 2, moreBytes: 8 * MIB }
 
-/** Space must be reclaimed within this time. */
+/**
+ * One compaction can drop most of the history, whose space is then reclaimed in the background. So under load, the state
+ * is compared with the largest live size within this time.
+ */
+const RECLAIM_MS = 2000
+
+/** At rest, space must be reclaimed within this time. */
 const REST_MS = 60_000
 
 const SAMPLE_MS = 500
@@ -101,6 +107,7 @@ class Run {
     let over = false
     const ended = Promise.all(writers).finally(() => (over = true))
     let [kills, worst, said, slowestStart] = [0, 0, 0, 0]
+    let recent: { readonly at: number; readonly bytes: number }[] = []
     while (!over) {
       await Promise.race([ended, new Promise((resolve) => setTimeout(resolve, SAMPLE_MS))])
       if (kills < this.#flags.kills && this.#written > (total * (kills + 1)) / (this.#flags.kills + 1)) {
@@ -110,12 +117,15 @@ class Run {
       }
       const found = await this.#disk()
       if (found === undefined) continue
-      worst = Math.max(worst, ratio(found, UNDER_LOAD))
+      recent = recent.filter(({ at }) => performance.now() - at < RECLAIM_MS)
+      recent.push({ at: performance.now(), bytes: neededBytes(found) })
+      const times = ratio(found, UNDER_LOAD, Math.max(...recent.map(({ bytes }) => bytes)))
+      worst = Math.max(worst, times)
       if (seconds() * 1000 - said > PROGRESS_MS) {
         said = seconds() * 1000
         console.error(`${gigabytes(this.#written)} in ${seconds().toFixed(0)} s: ${formatDisk(found)}`)
       }
-      if (ratio(found, UNDER_LOAD) > UNDER_LOAD.times) this.problems.push(`under load: ${formatDisk(found)}`)
+      if (times > UNDER_LOAD.times) this.problems.push(`under load: ${formatDisk(found)}`)
     }
     await ended
     const rate = (this.#written / 1e6 / seconds()).toFixed(0)
@@ -230,9 +240,17 @@ class Run {
 }
 
 /** The state's size, less `moreBytes`, as a multiple of the live size. */
-function ratio({ stateBytes, stateSpace }: NodeDisk, { moreBytes }: { readonly moreBytes: number }): number {
-  const { liveBytes, historyBytes } = stateSpace!
-  return Math.max(0, stateBytes - moreBytes) / (liveBytes + historyBytes)
+function ratio(
+  disk: NodeDisk,
+  { moreBytes }: { readonly moreBytes: number },
+  bytes = neededBytes(disk),
+): number {
+  return Math.max(0, disk.stateBytes - moreBytes) / bytes
+}
+
+/** The size of the keys and their history. */
+function neededBytes({ stateSpace }: NodeDisk): number {
+  return stateSpace!.liveBytes + stateSpace!.historyBytes
 }
 
 function formatDisk({ stateBytes, logBytes, freeBytes, stateSpace }: NodeDisk): string {
