@@ -19,6 +19,7 @@ const IN_FLIGHT_BYTES = 8_000_000
 
 /** Longer than a lock's default TTL. */
 const LOAD_MS = 14_000
+const SAMPLE_MS = 1000
 
 /** Clients fill narrow links with large writes, while the cluster is healthy. Nobody loses a lock, not even they. */
 export class HeavyWriters {
@@ -65,15 +66,25 @@ export class HeavyWriters {
     const loads = writers.flatMap((writer) =>
       Array.from({ length: IN_FLIGHT_BYTES / value.length }, () => this.#keepWriting(writer, value)),
     )
-    await phase.process.sleep(LOAD_MS)
+    // The manual's promise leaves room for one snapshot. With a real log, no follower would need any so soon.
+    let isPromised = true
+    for (let ms = 0; ms < LOAD_MS; ms += SAMPLE_MS) {
+      await phase.process.sleep(SAMPLE_MS)
+      isPromised &&= this.#snapshotsInFlight() <= 1
+    }
     this.#isWriting = false
     await Promise.all(loads)
     for (const { aborted, reason } of signals)
-      if (aborted) this.#fail(`writes of ${value.length} bytes cost a lock: ${String(reason)}`)
+      if (aborted && isPromised) this.#fail(`writes of ${value.length} bytes cost a lock: ${String(reason)}`)
     if (this.#writes === 0) this.#fail(`no write of ${value.length} bytes got a response`)
-    this.#world.countRequest('locks kept beside heavy writers')
+    if (isPromised) this.#world.countRequest('locks kept beside heavy writers')
     for (const [i, id] of ids.entries()) network.uplink(id).bytesPerMs = usualRates[i]!
     for (const client of clients) await client.close()
+  }
+
+  #snapshotsInFlight(): number {
+    const followers = this.#world.leaderNode?.replica?.core.view().followers ?? []
+    return followers.filter(({ state }) => state === 'snapshot').length
   }
 
   /** The value is only compared with, so that it does not fill the state. */
