@@ -55,7 +55,8 @@ describe('rewriting the performance page', () => {
   })
 
   it('finds every section in the manual, also after filling and formatting it', async () => {
-    const names = SECTIONS.map(({ name }) => name)
+    // The ratios' run also fills the block of the ceiling.
+    const names = [...SECTIONS.map(({ name }) => name), 'ceiling']
     const table = markdownTable(['Name', 'Value'], [['a|b', '1']])
     const filled = names.reduce((page, name) => save(page, name, table), await readPages(ROOT))
     const copy = temporaryDirectory()
