@@ -74,7 +74,9 @@ export class Staleness {
   readonly #timeoutMs: number
   readonly #limitMs: number
   #last: ProgressSample | undefined
-  #notCurrentMs = 0
+  #leaderlessMs = 0
+  /** How long it has followed leaders without keeping up. An election pauses this time, and an outage resets it. */
+  #behindMs = 0
   #logStuckMs = 0
   readonly #readingMs = { log: 0, state: 0 }
   /** When it was last stalled or behind, how long it must keep up after that, and whether it has. */
@@ -114,9 +116,10 @@ export class Staleness {
     this.#last = sample
     // A longer interval was a pause of this process, which has yet to read what arrived in the meantime.
     const elapsedMs = Math.min(sample.now - last.now, 2 * this.#timeoutMs)
-    const isUnchanged =
-      !isCurrent(last) && !isCurrent(sample) && (last.leader === 'none') === (sample.leader === 'none')
-    this.#notCurrentMs = isUnchanged ? this.#notCurrentMs + elapsedMs : 0
+    const isLeaderless = last.leader === 'none' && sample.leader === 'none'
+    this.#leaderlessMs = isLeaderless ? this.#leaderlessMs + elapsedMs : 0
+    if (isCurrent(sample) || this.#leaderlessMs >= this.#limitMs) this.#behindMs = 0
+    else if (isBehind(last) && isBehind(sample)) this.#behindMs += elapsedMs
     const isLogStuck = last.commit > last.applicable && sample.applicable === last.applicable
     this.#logStuckMs = isLogStuck ? this.#logStuckMs + elapsedMs : 0
     for (const store of STORES)
@@ -133,10 +136,11 @@ export class Staleness {
     // Neither a new leader nor a slow one excuses a node that gets no entries, as while it waits for a snapshot.
     const isLeftBehind = !sample.isCaughtUp && this.#logStuckMs >= limitMs
     if (sample.leader === 'none') {
-      if (this.#notCurrentMs >= Math.max(this.#limitMs, MAX_OUTAGE_MS)) return 'isolated'
-      return isLeftBehind || this.#notCurrentMs >= this.#limitMs ? 'leaderless' : 'current'
+      if (this.#leaderlessMs >= Math.max(this.#limitMs, MAX_OUTAGE_MS)) return 'isolated'
+      if (isLeftBehind || this.#leaderlessMs >= this.#limitMs) return 'leaderless'
+      return this.state === 'behind' ? 'behind' : 'current'
     }
-    if (isLeftBehind || this.#notCurrentMs >= limitMs) return 'behind'
+    if (isLeftBehind || this.#behindMs >= limitMs) return 'behind'
     if (sample.leader === 'self' || !this.isStale || lacksLeader(this.state)) return 'current'
     if (!isCurrent(sample)) return 'behind'
     return sample.now - this.#setback.at < this.#setback.recoveryMs ? 'recovering' : 'current'
@@ -169,6 +173,10 @@ export function lacksLeader(state: StalenessState): boolean {
 
 function isCurrent(sample: ProgressSample): boolean {
   return sample.leader !== 'none' && (sample.isCaughtUp || isLeaderNoBetter(sample))
+}
+
+function isBehind(sample: ProgressSample): boolean {
+  return sample.leader !== 'none' && !isCurrent(sample)
 }
 
 function isLeaderNoBetter({ leader, isLeaderBehind }: ProgressSample): boolean {

@@ -14,6 +14,8 @@ const SETTINGS = () => ({ maxUnwrittenBytes: 16 * 1024 })
 
 const DEFAULTS = () => ({})
 
+const IDLE_DISK = { logWrites: { runningMs: 0 }, stateBlockedMs: () => 0, readingMs: () => 0 }
+
 /** Writes steadily, and returns the nodes that were stale at any time. */
 function writeFor(cluster: SimulatedCluster, milliseconds: number): string[] {
   const stale = new Set<string>()
@@ -67,11 +69,7 @@ const IMPAIRMENTS: readonly (readonly [string, typeof cutOff, RegExp])[] = [
 
 describe('a stale node', () => {
   it('is one that gets no entries, even if its leader is slow, or comes and goes', () => {
-    const staleness = new Staleness(1000, {
-      logWrites: { runningMs: 0 },
-      stateBlockedMs: () => 0,
-      readingMs: () => 0,
-    })
+    const staleness = new Staleness(1000, IDLE_DISK)
     const behind = { isCaughtUp: false, isLeaderBehind: true, commit: 9, applicable: 1, applied: 1 }
     const states = [0, 1, 2, 3, 4].map((second) => {
       staleness.update({
@@ -119,6 +117,36 @@ describe('a slow node', () => {
         writeFor(cluster, 1000)
         assert.deepEqual(writeFor(cluster, 1000), [])
       }))
+
+  it('stays stale while leadership moves', () =>
+    SimulatedCluster.run(3, DEFAULTS, (cluster) => {
+      const [id, successor] = cluster.followers as [string, string]
+      const states: string[] = []
+      cluster.replica(id).events.stale.observe((state) => void states.push(state))
+      applySlowly(cluster, id, 20_000)
+      writeFor(cluster, 11_000)
+      void cluster.replica(cluster.leader).leadership.transferTo(successor)
+      writeFor(cluster, 500)
+      assert.equal(cluster.leader, successor)
+      assert.deepEqual(states, ['behind'])
+    }))
+
+  // One letter per second. The node has a leader (L) or none (-), and is current (c), behind (b) or leaderless (l).
+  for (const [what, leaders, expected] of [
+    ['gains only the time of an election', 'LLL-LLL', 'cccccbb'],
+    ['stays behind during an election', 'LLLL--LL', 'cccbbbbb'],
+    ['starts afresh after an outage, like all others', 'LLLL----LLLL', 'cccbbbblcccb'],
+  ] as const)
+    it(what, () => {
+      const staleness = new Staleness(1000, IDLE_DISK)
+      const slow = { isCaughtUp: false, isLeaderBehind: false, commit: 9, applicable: 9, applied: 1 }
+      const states = Array.from(leaders, (letter, second) => {
+        const leader = letter === 'L' ? 'other' : 'none'
+        staleness.update({ ...slow, leaderWaitMs: 0, now: 1000 * second, leader })
+        return staleness.state[0]
+      })
+      assert.equal(states.join(''), expected)
+    })
 
   it('does not flap if it catches up between its stalls', () =>
     SimulatedCluster.run(3, SETTINGS, (cluster) => {
