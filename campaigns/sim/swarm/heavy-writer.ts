@@ -48,7 +48,7 @@ export class HeavyWriters {
   }
 
   async #run(): Promise<void> {
-    const [{ events, ids, network }, phase, rng] = [this.#world, this.#phase, this.#rng]
+    const [{ events, ids, invariants, network, nodes }, phase, rng] = [this.#world, this.#phase, this.#rng]
     const hosts = Array.from({ length: rng.pick([1, 1, 3]) }, (_, i) => `uploader${i}`)
     const writers = hosts.map((host) => this.#connect(new Process(host, events)))
     const clients = [this.#connect(phase.process), ...writers]
@@ -78,6 +78,10 @@ export class HeavyWriters {
       if (aborted && isPromised) this.#fail(`writes of ${value.length} bytes cost a lock: ${String(reason)}`)
     if (this.#writes === 0) this.#fail(`no write of ${value.length} bytes got a response`)
     if (isPromised) this.#world.countRequest('locks kept beside heavy writers')
+    // The majority may have had the leader's uplink to itself, and each of the others needs it for as long.
+    phase.begin('catching up after large writes', ids.length * LOAD_MS + STEP_MS)
+    const { committedIndex } = invariants
+    await phase.until(() => nodes.every(({ replica }) => (replica?.applied.index ?? 0) >= committedIndex))
     for (const [i, id] of ids.entries()) network.uplink(id).bytesPerMs = usualRates[i]!
     for (const client of clients) await client.close()
   }
