@@ -110,6 +110,16 @@ export class Installation {
     return items.filter(({ metadata }) => names.test(metadata.name))
   }
 
+  /** Waits until these pods are gone. kubectl's own wait can miss that, if a new pod takes the name immediately. */
+  async deletePods(names: readonly string[], ...flags: string[]): Promise<void> {
+    const doomed = (await this.pods()).filter(({ metadata }) => names.includes(metadata.name))
+    const uids = new Set(doomed.map(({ metadata }) => metadata.uid))
+    await this.kubectl('delete', 'pod', ...names, '--wait=false', ...flags)
+    await this.lab.until(`the end of ${names.join(' and ')}`, async () =>
+      assert.ok(!(await this.pods()).some(({ metadata }) => uids.has(metadata.uid)), 'still terminating'),
+    )
+  }
+
   async leader(): Promise<string> {
     const members = await this.balsa<Member[]>('balsa-0', 'members')
     return members.find(({ leader }) => leader)?.id ?? assert.fail('there is no leader')

@@ -111,7 +111,7 @@ async function helmTest(cluster: Installation): Promise<void> {
 }
 
 async function deleteLeader(cluster: Installation): Promise<void> {
-  await cluster.kubectl('delete', 'pod', await cluster.leader())
+  await cluster.deletePods([await cluster.leader()])
   await cluster.settle()
   await cluster.verify()
 }
@@ -123,7 +123,7 @@ async function deleteVolumes(
 ): Promise<void> {
   // A claim stays until its pod is gone.
   await cluster.kubectl('delete', 'pvc', ...pods.map((pod) => `data-${pod}`), '--wait=false')
-  await cluster.kubectl('delete', 'pod', ...pods, ...flags)
+  await cluster.deletePods(pods, ...flags)
 }
 
 async function deleteVolume(cluster: Installation): Promise<void> {
@@ -149,7 +149,7 @@ async function damageVolume(cluster: Installation): Promise<void> {
     closeSync(file)
   }
   // A node checks its files when it starts. The next scrub is hours away.
-  await cluster.kubectl('delete', 'pod', pod)
+  await cluster.deletePods([pod])
   await cluster.settle()
   assert.equal(setAside(), before + 1, 'the damaged data was not set aside')
   await cluster.verify()
@@ -161,7 +161,7 @@ async function rollOut(cluster: Installation): Promise<void> {
   const before = (await cluster.pods()).map(({ metadata }) => metadata.uid)
   // The volume ties the pod to its machine.
   await cluster.kubectl('cordon', machine)
-  await cluster.kubectl('delete', 'pod', 'balsa-0')
+  await cluster.deletePods(['balsa-0'])
   await Promise.all([
     // As with Argo CD, the chart has no chance to refuse.
     cluster.kubectl('rollout', 'restart', 'statefulset/balsa'),
@@ -183,7 +183,7 @@ async function rollOutFix(cluster: Installation): Promise<void> {
   const taint = `broken-${Date.now()}`
   await cluster.kubectl('taint', 'node', machine, `${taint}:NoSchedule`)
   try {
-    await cluster.kubectl('delete', 'pod', 'balsa-0')
+    await cluster.deletePods(['balsa-0'])
     const fix = ['--set', `tolerations[0].key=${taint},tolerations[0].operator=Exists`]
     const message = await cluster.refusal(...fix)
     // An upgrade that replaces no pod is safe.

@@ -157,7 +157,7 @@ class Interruptions {
     assert.deepEqual(await witness.readyPods(), [])
     assert.equal(await witness.clusterOf('balsa-0'), this.#clusterId)
     await cluster.kubectl('cordon', last)
-    await cluster.kubectl('delete', 'pod', 'balsa-2')
+    await cluster.deletePods(['balsa-2'])
     await cluster.kubectl('uncordon', first)
     await cluster.lab.until('two nodes', async () => assert.equal((await witness.readyPods()).length, 2))
     await witness.verify()
