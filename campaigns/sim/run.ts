@@ -233,10 +233,10 @@ class Run {
   }
 
   #endClients(): void {
-    const { events, plan } = this.#world
     const clients = [...this.#world.clients, ...this.#world.unaryClients]
     for (const client of clients) client.end()
-    if (!this.#until(events.now + plan.timeoutMs + 2000, () => clients.every(({ idle }) => idle)))
+    // A scan has a deadline for each page. A client reports an operation that ends late.
+    if (!this.#within(this.#world.plan.timeoutMs + 2000, () => clients.every(({ idle }) => idle)))
       this.#world.broken('operations end', 'an operation is still in progress after its deadline')
   }
 
