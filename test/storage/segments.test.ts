@@ -234,26 +234,29 @@ describe('a log in segments', () => {
 })
 
 describe('the files of a log in segments', async () => {
-  /** Segments 0 to 3 are closed, and 4 is active. `older` has each one as it was after its first batch. */
-  async function build(logId: number) {
-    const [directory, older] = [temporaryDirectory(), temporaryDirectory()]
+  /** Stops after the first batch of this segment, or one batch later. The same id gives the same log. */
+  async function build(logId: number, active: number, hasSecondBatch = false): Promise<string> {
+    const directory = temporaryDirectory()
     const log = await openLog(await NodeDisk.open(directory), { isNew: true, logId })
     let last = LOG_START
-    for (let segment = 1; segment <= 4; segment++) {
-      last = endOf(await fillUpTo(log, segment, last))
-      cpSync(join(directory, `log-${segment}`), join(older, `log-${segment}`), { recursive: true })
-      if (segment <= 2) cpSync(join(directory, 'segments'), join(older, 'segments'))
-    }
-    await log.store.append([write(commands(last, 1, 1))])
+    for (let segment = 1; segment <= active; segment++) last = endOf(await fillUpTo(log, segment, last))
+    if (hasSecondBatch) await log.store.append([write(commands(last, 1, 1))])
     log.store.writeMark()
     await log.store.close()
-    return { directory, older }
+    return directory
   }
-  const [own, foreign] = [await build(1), await build(2)]
+
+  // Segments 0 to 3 are closed, and 4 is active. `older` has each one as it was after its first batch.
+  const [own, foreign, older] = [await build(1, 4, true), await build(2, 4, true), temporaryDirectory()]
+  for (let segment = 1; segment <= 4; segment++) {
+    const earlier = await build(1, segment)
+    cpSync(join(earlier, `log-${segment}`), join(older, `log-${segment}`), { recursive: true })
+    if (segment === 2) cpSync(join(earlier, 'segments'), join(older, 'segments'))
+  }
 
   function copy(): string {
     const directory = temporaryDirectory()
-    cpSync(own.directory, directory, { recursive: true })
+    cpSync(own, directory, { recursive: true })
     return directory
   }
 
@@ -264,9 +267,9 @@ describe('the files of a log in segments', async () => {
 
   const faults: Record<string, (location: string, name: string) => void> = {
     'is missing': (location) => rmSync(location, { recursive: true }),
-    'is older': (location, name) => replace(location, join(own.older, name)),
-    "is another node's": (location, name) => replace(location, join(foreign.directory, name)),
-    'is a copy of another': (location) => replace(location, join(own.directory, 'log-1')),
+    'is older': (location, name) => replace(location, join(older, name)),
+    "is another node's": (location, name) => replace(location, join(foreign, name)),
+    'is a copy of another': (location) => replace(location, join(own, 'log-1')),
     'lacks its write-ahead file': (location) => rmSync(writeAheadOf(location)),
     'has lost its end': (location) =>
       truncateSync(writeAheadOf(location), statSync(writeAheadOf(location)).size - 9),
