@@ -289,7 +289,7 @@ function drivenParts(
   )
   const applied = new AppliedLog(state)
   for (const topic of [events.advanced, events.replaced]) topic.subscribe(applied.advanced.bind(applied))
-  events.ticked.subscribe(() => peers.recheckLevels())
+  events.ticked.subscribe(peers.recheckLevels.bind(peers))
   peers.onFailure((error) => driver.fail(error))
   memory?.onFailure((error) => driver.fail(error))
   switchToSegments({ checkpointer, directory, events, state }, (error) => driver.fail(error))
