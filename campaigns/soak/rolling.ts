@@ -59,20 +59,37 @@ export interface RollingResult {
   readonly longestStop: number
 }
 
+/** Waits until the member list shows every node's address, and all nodes have applied that list. */
+async function awaitRecordedAddresses(cluster: TestCluster, client: BalsaClient): Promise<void> {
+  await cluster.until('the new addresses to be recorded', async () => {
+    const recorded = new Map((await client.members()).map(({ id, peerAddress }) => [id, peerAddress]))
+    return cluster.nodes.every(({ id, peerAddress }) => recorded.get(id) === peerAddress) || undefined
+  })
+  const index = Math.max(...(await cluster.statuses()).map(({ lastIndex }) => lastIndex ?? 0))
+  await cluster.until('all nodes to know the new addresses', async () => {
+    const current = (await cluster.statuses()).filter(({ lastApplied }) => (lastApplied ?? 0) >= index)
+    return current.length === cluster.nodes.length || undefined
+  })
+}
+
 /**
  * Restarts each node in turn, `rounds` times, as an upgrade does: SIGTERM, start, and wait until it has caught up.
  * Under load, no client library operation may fail, and 99% must take less than an election timeout.
  *
- * @param move restart each node on a different address
+ * @param move restart each node on a different address. As `docs/members.md` requires, one node is always at an
+ *   address that the cluster has recorded.
  */
 export async function restartAll(rounds: number, nodes: number, move: boolean): Promise<RollingResult> {
   await using cluster = await TestCluster.start({ nodes, heartbeatMs: 100, electionMs: 1000 })
   const load = new Load([cluster.client(), cluster.client()], 4)
+  const operator = cluster.client()
   const problems: string[] = []
   let restarts = 0
   let longestStop = 0
   for (let round = 0; round < rounds; round++) {
     for (const node of cluster.nodes) {
+      const isFirstOrLast = node === cluster.nodes[0] || node === cluster.nodes.at(-1)
+      if (move && isFirstOrLast) await awaitRecordedAddresses(cluster, operator)
       const startedAt = performance.now()
       const { code, signal } = await node.stop()
       longestStop = Math.max(longestStop, performance.now() - startedAt)
