@@ -11,6 +11,7 @@ import { encodeCommand } from '../../src/wire/log/command.ts'
 import { raftOptions } from '../raft/support/cluster.ts'
 import { Lone } from '../raft/support/lone.ts'
 import { vote } from '../raft/support/messages.ts'
+import { SimulatedCluster } from '../replica/support/simulated-cluster.ts'
 
 const IDS = ['n1', 'n2', 'n3']
 const empty = () => new Lone().server.disk.load()
@@ -165,6 +166,27 @@ describe('the Raft view', () => {
       way.join(),
     )
   })
+
+  it('shows when an idle node applied an entry, not when it next heard from a peer', () =>
+    SimulatedCluster.run(
+      3,
+      () => ({}),
+      (cluster) => {
+        const recorders = cluster.running.map((id) => {
+          const { core, events } = cluster.replica(id)
+          return new RaftRecorder(core, events, () => cluster.events.now)
+        })
+        for (let round = 0; round < 5; round++) {
+          for (const recorder of recorders) recorder.report()
+          cluster.write('v')
+          cluster.advance(330)
+          for (const recorder of recorders) {
+            const { times } = recorder.report().state.entries.findLast(({ kind }) => kind === 'put')!
+            assert.ok(times.applied! - Math.max(times.committed!, times.stored!) < 1, JSON.stringify(times))
+          }
+        }
+      },
+    ))
 
   it('does not even read the clock for a put while nobody is watching', async () => {
     const cores = new Cores()

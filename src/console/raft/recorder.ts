@@ -37,8 +37,9 @@ export class RaftRecorder {
   readonly now: () => number
   readonly #id: string
   readonly #core: RecordedCore
-  readonly #steps: ReplicaEvents['stepped']
-  #unsubscribe: (() => void) | undefined
+  readonly #topics: Pick<ReplicaEvents, 'applied' | 'stepped'>
+  /** The functions that end the current subscriptions. */
+  readonly #subscriptions: (() => void)[] = []
   /** Oldest first. Duplicates are dropped; otherwise, a node campaigning alone would evict all other events. */
   readonly #events = new Map<string, ElectionEvent>()
   /** The terms of this node's latest requests. A rejection does not carry the term of the request. */
@@ -52,7 +53,7 @@ export class RaftRecorder {
     const view = core.view()
     this.#id = view.id
     this.#core = core
-    this.#steps = events.stepped
+    this.#topics = events
     this.now = now
     this.#status = view
     events.election.observe((input, output) => this.#recordElection(input, output))
@@ -80,13 +81,18 @@ export class RaftRecorder {
     this.#updateSubscription()
   }
 
+  /** On an idle node, the core's next step comes only with the next heartbeat. */
+  readonly #onApplied = ({ index }: LogEntry): void => {
+    const times = this.#times.get(index)
+    if (times !== undefined) times.applied = this.now()
+  }
+
   #updateSubscription(): void {
-    if (this.#watch !== undefined || this.#newestTerm > this.#status.term)
-      this.#unsubscribe ??= this.#steps.observe(this.#onStep)
-    else {
-      this.#unsubscribe?.()
-      this.#unsubscribe = undefined
-    }
+    const { applied, stepped } = this.#topics
+    const isNeeded = this.#watch !== undefined || this.#newestTerm > this.#status.term
+    if (!isNeeded) for (const unsubscribe of this.#subscriptions.splice(0)) unsubscribe()
+    else if (this.#subscriptions.length === 0)
+      this.#subscriptions.push(stepped.observe(this.#onStep), applied.observe(this.#onApplied))
   }
 
   /** Returns the state and events, and enables entry timing for a while. */
@@ -184,7 +190,7 @@ export class RaftRecorder {
       const done = Math.max(hidden, Math.min(watch.reached[stage], kept))
       for (let index = done + 1; index <= reached[stage]; index++) {
         const times = this.#times.get(index) ?? {}
-        times[stage] = now
+        times[stage] ??= now
         this.#times.set(index, times)
       }
     }
