@@ -40,6 +40,8 @@ export interface Assignment {
   /** @param atMs when the latest change that it has seen was written */
   saw(atMs: number): void
   lostLease(): void
+  /** The client's own circuit breaker has kept its watch from contacting any node. */
+  blockedWatch(): void
 }
 
 export const CLIENT_STARTERS: Readonly<Record<ClientName, (assignment: Assignment) => Promise<void> | void>> =
@@ -82,6 +84,9 @@ async function startEtcd3(assignment: Assignment): Promise<void> {
     .grant()
   const watcher = await client.watch().key(TICK).create()
   watcher.on('put', ({ value }) => assignment.saw(Number(value))).on('error', () => {})
+  watcher.on('disconnected', (error) => {
+    if ('isBrokenCircuitError' in error) assignment.blockedWatch()
+  })
   repeat(() =>
     client
       .put(assignment.name)

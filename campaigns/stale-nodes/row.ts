@@ -120,6 +120,7 @@ async function measure(assignment: RowAssignment): Promise<Cell[]> {
       write: new Probe('write'),
       watch: new Probe('watch'),
       hasLease: true,
+      wasWatchBlocked: false,
     }
     const pending = new Set(['write', 'watch'])
     await CLIENT_STARTERS[client]({
@@ -128,6 +129,7 @@ async function measure(assignment: RowAssignment): Promise<Cell[]> {
       wrote: () => void (pending.delete('write'), run.write.reached(Date.now())),
       saw: (atMs) => void (pending.delete('watch'), run.watch.reached(atMs)),
       lostLease: () => void (run.hasLease = false),
+      blockedWatch: () => void (run.wasWatchBlocked = true),
     })
     await until(`${client} to start`, () => pending.size === 0, { timeoutMs: 60_000 })
     return run
@@ -153,8 +155,8 @@ async function measure(assignment: RowAssignment): Promise<Cell[]> {
   const seconds = (Date.now() - startedAt) / 1000
   // A lost lease shows at the next renewal.
   await sleep(7000)
-  return runs.map(({ client, entrance, hasLease, link, watch, write }, i) => ({
-    ...{ system, fault, client, entrance, hasLease },
+  return runs.map(({ client, entrance, hasLease, link, wasWatchBlocked, watch, write }, i) => ({
+    ...{ system, fault, client, entrance, hasLease, wasWatchBlocked },
     waitsMs: { write: write.measurement().ms, watch: watch.measurement().ms },
     connectionsPerSecond: ((link?.connections ?? 0) - before[i]!) / seconds,
   }))

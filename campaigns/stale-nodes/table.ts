@@ -26,6 +26,12 @@ export const CLIENTS = Object.freeze(Object.keys(TIMEOUTS_MS) as ClientName[])
 /** A client that can reach a current node does so within this time, plus its own timeout. */
 const BOUND_MS = 15_000
 
+/**
+ * Three failures in a row, such as two timeouts and the end of a watch, open etcd3's circuit breaker for 5 s. Its watch
+ * keeps backing off in the meantime, and with the default settings makes its next attempt after up to this long.
+ */
+const BLOCKED_WATCH_MS = 20_500
+
 /** Elections and the clients' own pauses vary by this much between runs. */
 const NOISE_MS = 4000
 
@@ -43,6 +49,8 @@ export interface Cell extends Row {
   /** The longest time without a successful write, and the longest delay of a change. */
   readonly waitsMs: Readonly<Record<'write' | 'watch', number>>
   readonly hasLease: boolean
+  /** See `BLOCKED_WATCH_MS`. */
+  readonly wasWatchBlocked: boolean
   /** Not counted for `all`. */
   readonly connectionsPerSecond: number
 }
@@ -65,13 +73,16 @@ function brokenBounds(cell: Cell): string[] {
     problems.push(`${connectionsPerSecond.toFixed(1)} connections per second`)
   if (fault === 'no-majority' || (entrance === 'one' && client !== 'library')) return problems
   for (const [call, ms] of waitsOf(cell))
-    if (ms > BOUND_MS + TIMEOUTS_MS[client]) problems.push(`the ${call} waited ${secondsOf(ms)} s`)
+    if (ms > BOUND_MS + TIMEOUTS_MS[client] + ownPauseOf(cell, call))
+      problems.push(`the ${call} waited ${secondsOf(ms)} s`)
   return hasLease ? problems : [...problems, 'the lease was lost']
 }
 
 function regressions(cell: Cell, earlier: Cell): string[] {
   const compared = waitsOf(cell).filter(([call]) => call === 'write' || isWatchComparable(cell))
-  const slower = compared.filter(([call, ms]) => ms > earlier.waitsMs[call] + NOISE_MS)
+  const slower = compared.filter(
+    ([call, ms]) => ms > earlier.waitsMs[call] + NOISE_MS + ownPauseOf(cell, call),
+  )
   return [
     ...slower.map(
       ([call, ms]) =>
@@ -79,6 +90,11 @@ function regressions(cell: Cell, earlier: Cell): string[] {
     ),
     ...(earlier.hasLease && !cell.hasLease ? [`${earlier.system} kept the lease`] : []),
   ]
+}
+
+/** How long the client itself may have declined to try, in milliseconds. */
+function ownPauseOf({ wasWatchBlocked }: Cell, call: 'write' | 'watch'): number {
+  return call === 'watch' && wasWatchBlocked ? BLOCKED_WATCH_MS : 0
 }
 
 /** The last two exceptions are the price of ending watches. See "Stock clients" in docs/measurements.md. */
