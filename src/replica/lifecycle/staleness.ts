@@ -75,7 +75,7 @@ export class Staleness {
   readonly #limitMs: number
   #last: ProgressSample | undefined
   #leaderlessMs = 0
-  /** How long it has lagged behind a leader. The count is kept across an election, and reset by an outage. */
+  /** How long this node has lagged behind a leader. An election does not reset this time, but an outage does. */
   #behindMs = 0
   #logStuckMs = 0
   readonly #readingMs = { log: 0, state: 0 }
