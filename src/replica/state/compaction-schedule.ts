@@ -1,4 +1,5 @@
 import type { Clock } from '../../common/clock.ts'
+import type { CallerIdentity } from '../../kv/access/identity.ts'
 import type { RetentionPolicy } from '../../kv/history/retention.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { MAX_DEBT_MS } from '../../wire/access/limits.ts'
@@ -26,7 +27,7 @@ export interface RetentionHold {
    * Called when a client wants to compact to this revision. Returns undefined if it need not wait; otherwise a
    * promise of the error, if any.
    */
-  release(revision: number): Promise<ErrorDetail | undefined> | undefined
+  release(revision: number, user: CallerIdentity): Promise<ErrorDetail | undefined> | undefined
   /** Called while there is no room for the history that it needs. Returns false if it is not catching up. */
   hurry(): boolean
 }

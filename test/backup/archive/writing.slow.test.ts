@@ -13,6 +13,7 @@ import { unaryCall } from '../../../src/client/network/unary-call.ts'
 import { isLocalCall } from '../../../src/rpc/caller-headers.ts'
 import type { RevisionRecord } from '../../../src/wire/recovery/revision-record.ts'
 import { accessTable } from '../../../src/wire/access/access-control.ts'
+import { futureRevision } from '../../../src/wire/keys/reads.ts'
 import { setArchiveMethod } from '../../../src/wire/services.ts'
 import { fakeWorld } from '../../cli/support/fake-context.ts'
 import {
@@ -186,6 +187,21 @@ describe('archiving on a single node', () => {
     assert.equal((await byEtcd()).status, 200)
     await run('archive', 'start', target.path, '--archive-lag', '100ms')
     assert.deepEqual(keysIn(await archived(client, first + 1, revision)), ['waiting', 'waiting'])
+  })
+
+  it('archives a revision that was still being written when its compaction arrived', async () => {
+    await run('archive', 'start', target.path, '--archive-lag', '1h')
+    await caughtUp(client)
+    const first = await put('racing')
+    await client.compact(first)
+    await Promise.all([put('racing'), put('racing'), client.compact(first + 2)])
+    await assert.rejects(client.compact(first + 3), {
+      name: 'InvalidArgumentError',
+      reason: 'FUTURE_REVISION',
+      message: `compact ${first + 3}: ${futureRevision(first + 3, first + 2)}`,
+    })
+    await run('archive', 'start', target.path, '--archive-lag', '100ms')
+    assert.deepEqual(keysIn(await archived(client, first, first + 2)), ['racing', 'racing'])
   })
 
   it('reports a hung target, even though no call fails', async () => {
