@@ -105,6 +105,28 @@ describe('a client behind one address', () => {
     assert.equal(n2.requests.length, before)
   })
 
+  it('moves its stale reads from a stale node soon, although the balancer picks a paused node in between', async () => {
+    for (let staleSeconds = 10; staleSeconds <= 40; staleSeconds++) {
+      const { client, clock, n1, n2, n3, route } = await behindBalancer()
+      const readsAtN2 = async (seconds: number): Promise<number> => {
+        const before = n2.requests.length
+        for (let i = 0; i < 10 * seconds; i++) {
+          new Outcome(client.get('k', { consistency: 'stale' }))
+          await clock.advance(100)
+        }
+        return n2.requests.length - before
+      }
+      n2.isStale = true
+      n2.leader = undefined
+      n2.breakStreams()
+      assert.ok((await readsAtN2(staleSeconds)) > 0)
+      n3.silent = true
+      route(n3, n1)
+      await readsAtN2(11)
+      assert.equal(await readsAtN2(1), 0, `after ${staleSeconds} s`)
+    }
+  })
+
   const FAULTS: Record<string, (cluster: FakeCluster, firewall: FakeNode) => FakeNode[]> = {
     'the follower in use is paused': ({ members, n2 }) => {
       n2.silent = true

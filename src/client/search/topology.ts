@@ -175,9 +175,11 @@ export class Topology {
   /** True if it is time to find out whether an avoided address has recovered. */
   isProbeDue(address: string, now: number): boolean {
     if (!this.isAvoided(address)) return false
-    const { observedAt, since, state } = this.get(address)
+    const { hello, observedAt, since, state } = this.get(address)
     const initialMs = this.seemsUnreachable(address) ? UNREACHABLE_PROBE_DELAY_MS : PROBE_DELAY_MS
-    const mayBeBadLuck = state === 'stale' && this.mayBeBalancer(address)
+    // After a stale node, a load balancer may pick a paused one.
+    const wasStale = state === 'stale' || (state === 'silent' && hello !== undefined && !isCurrent(hello))
+    const mayBeBadLuck = wasStale && this.mayBeBalancer(address)
     const maxMs = mayBeBadLuck ? MAX_BALANCER_PROBE_DELAY_MS : MAX_PROBE_DELAY_MS
     return state === 'untried' || now >= observedAt + Math.min(initialMs + observedAt - since, maxMs)
   }
