@@ -1,7 +1,7 @@
 import type { Clock } from '../../common/clock.ts'
 import type { CallerIdentity } from '../../kv/access/identity.ts'
 import type { RetentionPolicy } from '../../kv/history/retention.ts'
-import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
+import type { ApplyResult } from '../../kv/types.ts'
 import { MAX_DEBT_MS } from '../../wire/access/limits.ts'
 import type { HistoryLimit } from './history-limit.ts'
 import type { CurrentState } from './current-state.ts'
@@ -25,9 +25,9 @@ export interface RetentionHold {
   neededAfter(): number
   /**
    * Called when a client wants to compact to this revision. Returns undefined if it need not wait; otherwise a
-   * promise of the error, if any.
+   * promise of undefined once it may proceed, or of its response if it may not.
    */
-  release(revision: number, user: CallerIdentity): Promise<ErrorDetail | undefined> | undefined
+  release(revision: number, user: CallerIdentity): Promise<ApplyResult | undefined> | undefined
   /** Called while there is no room for the history that it needs. Returns false if it is not catching up. */
   hurry(): boolean
 }

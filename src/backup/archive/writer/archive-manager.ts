@@ -1,11 +1,10 @@
 import { waitAtMost, timeOfDay } from '../../../common/clock.ts'
 import type { CallerIdentity } from '../../../kv/access/identity.ts'
-import type { CommandResult } from '../../../kv/types.ts'
+import type { ApplyResult } from '../../../kv/types.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import { whileLeader } from '../../../replica/while-leader.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../../../wire/recovery/archive.ts'
 import { type ErrorDetail, invalid, refusalFor } from '../../../wire/errors/error-detail.ts'
-import { futureRevision } from '../../../wire/keys/reads.ts'
 import type { Command } from '../../../wire/types.ts'
 import type { ArchiveSettings } from '../../../wire/recovery/archive-and-standby.ts'
 import type { Archiver, ArchiverDeps } from './archiver.ts'
@@ -117,15 +116,13 @@ export class ArchiveManager {
   }
 
   /** A revision that the leader has not applied yet may exist by the time that a compaction to it is applied. */
-  async #release(revision: number, user: CallerIdentity): Promise<ErrorDetail | undefined> {
+  async #release(revision: number, user: CallerIdentity): Promise<ApplyResult | undefined> {
     const { machine, store } = this.#deps.replica
     if (revision > machine.revision) {
-      const latest = await new Promise<CommandResult | ErrorDetail>((resolve) =>
+      const latest = await new Promise<ApplyResult>((resolve) =>
         store.write(EMPTY_COMPACTION, { user, succeed: resolve, fail: resolve }),
       )
-      if ('code' in latest) return latest
-      if (revision > latest.revision)
-        return refusalFor('FUTURE_REVISION', futureRevision(revision, latest.revision))
+      if ('code' in latest || revision > latest.revision) return latest
     }
     return this.#catchUp(revision)
   }
