@@ -29,6 +29,7 @@ const bundles = generateDtsBundle(
   modules.map(([, filePath]) => ({ filePath, output: { noBanner: true } })),
   { preferredConfigPath: join(root, 'tsconfig.build.json') },
 )
+const filesByText = new Map<string, string>()
 for (const [i, [module, path]] of modules.entries()) {
   const file = typesFileOf(module)
   // Bundling this one would repeat the whole client library.
@@ -38,7 +39,12 @@ for (const [i, [module, path]] of modules.entries()) {
       : bundles[i]!
   // Private fields would make each class incompatible with its successor.
   const source = ts.createSourceFile(file, text.replaceAll(/^\s*#private;\n/gm, ''), ts.ScriptTarget.Latest)
-  writeFileSync(join(RELEASES, release, file), ts.createPrinter({ removeComments: true }).printFile(source))
+  const printed = ts.createPrinter({ removeComments: true }).printFile(source)
+  const original = filesByText.get(printed)
+  if (original === undefined) filesByText.set(printed, file)
+  const content =
+    original === undefined ? printed : `export * from './${original.replace('.d.mts', '.mjs')}';\n`
+  writeFileSync(join(RELEASES, release, file), content)
 }
 
 const project = new Project(root, release)
