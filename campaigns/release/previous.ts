@@ -7,7 +7,7 @@ export interface Release {
   readonly level: number
 }
 
-export const PREVIOUS: Release = { debianVersion: '1:0.5.0', commit: '42c4f64d', level: 16 }
+export const PREVIOUS: Release = { debianVersion: '1:0.6.0', commit: 'e195fd7c', level: 17 }
 
 /** Its nodes crash if their files are replaced, so the Debian package's scripts treat it specially. */
 export const RELEASE_0_3: Release = { debianVersion: '0.3.0', commit: 'c1ab673b', level: 11 }

@@ -11,8 +11,8 @@ const ROOT = dirname(dirname(import.meta.dirname))
 /** Pages that the messages, alerts and deployment files of earlier releases name. */
 const NAMED_BY_RELEASES = [
   ...['backup', 'chaos', 'checking', 'client', 'client-monitoring', 'configuration', 'deploy', 'docker'],
-  ...['errors', 'etcd', 'leases', 'leases-and-locks', 'members', 'metrics', 'recipes', 'recovery'],
-  ...['security', 'several-hosts', 'test-clusters', 'users'],
+  ...['errors', 'etcd', 'install', 'kubernetes', 'leases', 'leases-and-locks', 'members', 'metrics'],
+  ...['recipes', 'recovery', 'security', 'several-hosts', 'systemd', 'test-clusters', 'users'],
 ]
 
 describe('the documentation', () => {

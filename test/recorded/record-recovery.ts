@@ -16,12 +16,14 @@ import {
   untilArchived,
   untilCopied,
 } from './installation.ts'
+import { recordDirectories } from './record-directories.ts'
 import { recordSamples } from './record-samples.ts'
 import { addRecording, hasRecording, packDirectory } from './recording.ts'
 import { grantLease } from './small-cluster.ts'
 
-// Records the archives, backups and standbys of a release, for `recovery.ts`, its samples, for `samples.test.ts`, and a
-// cluster that has grown, for `grown.test.ts`. It adds whichever of these is missing, and replaces nothing.
+// Records the archives, backups and standbys of a release, for `recovery.ts`, its samples, for `samples.test.ts`, a
+// cluster that has grown, for `grown.test.ts`, and the directories for `directories.test.ts`. It adds whichever of these
+// is missing, and replaces nothing.
 //
 //     git worktree add ../old COMMIT && (cd ../old && npm ci && npm run build)
 //     node --import ./scripts/lib/erase-types.mjs test/recorded/record-recovery.ts ../old COMMIT
@@ -226,4 +228,8 @@ if (!hasRecording(commit, 'samples.json')) {
   for (const [name, content] of await recordSamples(release, BalsaClient)) files.set(name, content)
 }
 if (!hasRecording(commit, 'joined.json')) await recordGrown()
+if (!hasRecording(commit, 'directories.json')) {
+  await using release = install()
+  for (const [name, content] of await recordDirectories(release)) files.set(name, content)
+}
 for (const [name, content] of files) addRecording(commit, name, content)

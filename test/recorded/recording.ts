@@ -9,6 +9,7 @@ export const RECORDED_RELEASES: readonly string[] = [
   'c1ab673b',
   'af3f5300',
   '42c4f64d',
+  'e195fd7c',
 ]
 
 /**
