@@ -218,7 +218,7 @@ export class Joiner {
   }
 
   async #attempt(node: JoiningNode, attempt: JoinProgress): Promise<'done' | 'restart' | 'waiting'> {
-    const { electionMs, selfRepair } = this.#config
+    const { electionMs, joinAs, selfRepair } = this.#config
     const { clock } = this.#deps
     const cluster = foundsOrJoins(this.#config) ? await this.#lookUp() : await this.#request([])
     // A node without a leader already says so, and so does a founder that waits for the others.
@@ -247,6 +247,8 @@ export class Joiner {
         break
       case 'stay':
         if (own === undefined) this.#log('warn', NOT_A_MEMBER)
+        // The leader also lists changes that are not committed, and may be lost with it.
+        else if ((own.voter || joinAs === 'learner') && !isInPlace(standing, joinAs)) return 'waiting'
         break
     }
     await this.#becomeVoterIfWanted(own, attempt)
@@ -386,8 +388,9 @@ function directoryOf({ identity, isEmpty }: Standing): MembershipFacts['director
 }
 
 /**
- * A leader sends entries to a new node before its addition is committed, and may then fail. That leaves a used directory,
- * like that of a removed node. But nothing was removed if the members have not changed since the directory was created.
+ * A leader of 0.6.0 or earlier sends entries to a new node before its addition is committed, and may then fail. That
+ * leaves a used directory, like that of a removed node. But nothing was removed if the members have not changed since the
+ * directory was created.
  */
 function wasNeverAdded({ joinedIndex }: DirectoryIdentity, { configurationIndex }: MembersResponse): boolean {
   return joinedIndex !== undefined && joinedIndex === configurationIndex
