@@ -120,6 +120,22 @@ describe('the times of revisions', () => {
     }
   })
 
+  it('stay exact for the newest 130,000 spans', async () => {
+    const exactSpans = ({ exactPages, spansPerPage }: TimeLimits): number =>
+      (exactPages - 2) * spansPerPage + 1
+    const replica = await writtenAt([], TINY)
+    let fewest = Infinity
+    for (let i = 0; i < 100; i++) {
+      writeAt(replica, [10 * i])
+      stamp(replica, 10 * i + 1)
+      const { spans } = replica.machine.readTimes({ revisions: [], fromRevision: 1 })
+      const merged = spans.findLastIndex(({ earliestMs, latestMs }) => latestMs - earliestMs > STAMP_VALID_MS)
+      if (merged >= 0) fewest = Math.min(fewest, spans.length - 1 - merged)
+    }
+    assert.equal(fewest, exactSpans(TINY))
+    assert.ok(exactSpans(KV_LIMITS.times) >= 130_000)
+  })
+
   it('stay exact for a day, at the highest rate of spans', () => {
     const { exactPages, spansPerPage } = KV_LIMITS.times
     assert.ok((exactPages - 2) * spansPerPage * (STAMP_VALID_MS / 2) > 24 * HOUR * 1000)
