@@ -64,6 +64,25 @@ describe('a slow leader', () => {
       assert.doesNotMatch(cluster.log.join('\n'), /cannot transfer/)
     }))
 
+  for (const [busy, share, isSlow, leaves] of [
+    ['leader', 0.6, 'link', true],
+    ['followers', 0.6, 'link', true],
+    ['leader', 0.9, 'link', false],
+    ['followers', 0.9, 'link', false],
+    ['leader', 0.9, 'disk', true],
+    ['followers', 0.9, 'disk', true],
+  ] as const) {
+    it(`${leaves ? 'leaves' : 'stays'} with a slow ${isSlow} if the CPU of the ${busy} is ${100 * share}% busy`, () =>
+      SimulatedCluster.run(3, DEFAULTS, (cluster) => {
+        for (const id of busy === 'leader' ? ['n1'] : cluster.followers)
+          cluster.process(id).clock.busyShare = share
+        if (isSlow === 'link') cluster.setLinks('n1', { addedMs: 90 })
+        else cluster.setSyncMs('n1', 140)
+        work(cluster, 25_000)
+        assert.equal(cluster.leader !== 'n1', leaves)
+      }))
+  }
+
   const STAYS: Record<string, [settings: (id: string) => Partial<NodeConfig>, conditions: string[]]> = {
     'the setting is off': [() => ({ slowLeaderHandover: false }), []],
     'only its own setting is off': [(id) => ({ slowLeaderHandover: id !== 'n1' }), []],
