@@ -172,6 +172,18 @@ async function fillUpTo(log: Awaited<ReturnType<typeof openLog>>, segment: numbe
   return all
 }
 
+/**
+ * Appends for as long as there is something to trim, as a node does. One batch may not be enough: the slower the disk
+ * creates segments, the more records `fillUpTo` writes.
+ */
+async function trimAll(store: LevelLogStore, last: LogPosition): Promise<void> {
+  store.trim(store.trimPoint(last.index, 0)!)
+  while (store.bytes > 0) {
+    await until('the next batch to trim', () => store.trimReady)
+    await store.append([])
+  }
+}
+
 function writeAheadOf(directory: string): string {
   return join(
     directory,
@@ -191,14 +203,21 @@ describe('a log in segments', () => {
   it('removes trimmed segments, empties the first database, and keeps the lock', async () => {
     const disk = await NodeDisk.open(temporaryDirectory())
     const log = await openLog(disk, { isNew: true })
-    const entries = await fillUpTo(log, 5)
-    log.store.trim(log.store.trimPoint(entries.length, 0)!)
-    await until('the trim', () => log.store.trimReady)
-    await log.store.append([])
+    await trimAll(log.store, endOf(await fillUpTo(log, 5)))
     await until('the removal', async () => segmentsIn(await disk.list()).every((it) => it === 0 || it >= 5))
     await assert.rejects(Segments.open(disk), WrongDirectoryError)
     await log.store.close()
     assert.deepEqual(await disk.readDatabase('log'), [])
+  })
+
+  it('removes trimmed segments that have more records than one batch trims', async () => {
+    const disk = new MemoryDisk()
+    const log = await openLog(disk, { isNew: true })
+    const entries = await fillUpTo(log, 50)
+    assert.ok(entries.length / 2 > 64)
+    await trimAll(log.store, endOf(entries))
+    await until('the removal', async () => segmentsIn(await disk.list()).every((it) => it === 0 || it >= 50))
+    await log.store.close()
   })
 
   it('creates no segment while it is idle, and none before it may rotate', async () => {
@@ -309,9 +328,7 @@ describe('the files of a log in segments', async () => {
     const directory = copy()
     const disk = await NodeDisk.open(directory)
     const { store, found } = await openLog(disk, { segmentBytes: Infinity })
-    store.trim(store.trimPoint(found.last.index, 0)!)
-    await until('the trim', () => store.trimReady)
-    await store.append([])
+    await trimAll(store, found.last)
     await store.close()
     const names = readdirSync(directory)
     for (const name of ['log-2', `log-${Math.max(...segmentsIn(names)) + 1}`]) {
