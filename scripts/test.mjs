@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto'
 import { existsSync, readdirSync } from 'node:fs'
 import { availableParallelism, constants } from 'node:os'
 import { join, relative } from 'node:path'
@@ -22,6 +23,7 @@ Options:
   --except PATHS     leave out the files whose path contains one of these, separated by commas
   --grep PATTERN     run only tests whose name matches this regular expression
   --timeout SECONDS  time limit per file (default: ${TIMEOUT_S})
+  --shuffle SEED     run the files in another order, which the seed determines
   --grpc-js          run the client library on grpc-js, in the tests' own processes
   --list             print the files instead of running them
 
@@ -38,7 +40,8 @@ These directories run only when named:
 export async function main(root, argv) {
   const options = parse(argv)
   if (options === undefined) return
-  const files = testFiles(root).filter((file) => isSelected(file, options))
+  const selected = testFiles(root).filter((file) => isSelected(file, options))
+  const files = options.shuffle === undefined ? selected : shuffled(selected, options.shuffle)
   if (options.list) return console.log(files.join('\n'))
 
   const abort = new AbortController()
@@ -65,6 +68,7 @@ export async function main(root, argv) {
  * @property {string[]} paths
  * @property {string[]} except
  * @property {string | undefined} grep
+ * @property {string | undefined} shuffle the seed
  * @property {number} timeoutMs
  * @property {boolean} slow
  * @property {boolean} grpcJs
@@ -83,6 +87,7 @@ function parse(argv) {
       options: {
         except: { type: 'string', default: '' },
         grep: { type: 'string' },
+        shuffle: { type: 'string' },
         timeout: { type: 'string', default: String(TIMEOUT_S) },
         slow: { type: 'boolean', default: false },
         'grpc-js': { type: 'boolean', default: false },
@@ -97,6 +102,7 @@ function parse(argv) {
       paths: positionals,
       except: values.except.split(',').filter(Boolean),
       grep: values.grep,
+      shuffle: values.shuffle,
       timeoutMs: seconds * 1000,
       slow: values.slow,
       grpcJs: values['grpc-js'],
@@ -120,6 +126,17 @@ function testFiles(root) {
   )
   const tests = paths.filter((path) => /\.test\.(ts|mjs)$/.test(path))
   return tests.map((path) => relative(root, path).replaceAll('\\', '/')).sort()
+}
+
+/**
+ * Any two files keep their order for a seed, whichever others are selected, so a failure can be narrowed down.
+ *
+ * @param {string[]} files
+ * @param {string} seed
+ */
+function shuffled(files, seed) {
+  const rank = (/** @type {string} */ file) => createHash('sha256').update(`${seed} ${file}`).digest()
+  return [...files].sort((a, b) => rank(a).compare(rank(b)))
 }
 
 /** @param {string} file */

@@ -160,6 +160,17 @@ describe('the test runner', { concurrency: 2 }, () => {
     ])
   })
 
+  it('runs the files in the order that a seed determines', async () => {
+    const files = Object.fromEntries(
+      [...'abcdef'].map((name) => [`test/${name}.test.ts`, "it('a', () => {})"]),
+    )
+    const { lines } = await run(files, '--list', '--shuffle', '1')
+    assert.deepEqual(lines.toSorted(), Object.keys(files))
+    assert.notDeepEqual((await run(files, '--list', '--shuffle', '2')).lines, lines)
+    const verdicts = lines.map((file) => `✔ ${file}`)
+    assert.deepEqual(verdictsOf((await run(files, '--shuffle', '1')).lines), verdicts)
+  })
+
   it('fails when no test ran', async () => {
     for (const [files, flags] of [
       [{}, []],
