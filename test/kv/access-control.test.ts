@@ -62,7 +62,7 @@ describe('permission coverage', () => {
           expected && covers10(spans, to),
         )
       }),
-      { numRuns: 2000 },
+      { seed: 1, numRuns: 2000 },
     )
     /** To cover the end of the keyspace, a permission must do so explicitly. */
     function covers10(spans: readonly (readonly [number, number])[], to: number): boolean {

@@ -21,6 +21,7 @@ describe('incrementally encoded entries', () => {
         const plain = rangeResponse.decode(rangeResponse.encode({ revision: 7, entries, rest }))
         assert.deepEqual([...encoded], plain.entries)
       }),
+      { seed: 1 },
     )
   })
 

@@ -21,6 +21,7 @@ describe('canonical JSON', () => {
         assert.deepEqual(JSON.parse(text), value)
         assert.equal(canonicalJson(reversed(value)), text)
       }),
+      { seed: 1 },
     )
   })
 

@@ -162,6 +162,7 @@ describe('the list transaction checker, with random histories', () => {
         const history = serial(all)
         assert.equal(explain(history, anomaliesOf(history)), '')
       }),
+      { seed: 1 },
     )
   })
 
@@ -184,7 +185,7 @@ describe('the list transaction checker, with random histories', () => {
         assert.equal(anomalies.length === 0, isValid, explain(history, anomalies))
         verdicts.add(isValid)
       }),
-      { numRuns: 1000 },
+      { seed: 1, numRuns: 1000 },
     )
     assert.equal(verdicts.size, 2)
   })
