@@ -205,7 +205,9 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     let finish!: () => void
     const sent = new Promise<void>((resolve) => (finish = resolve))
     const send = t.mock.method(Reports.prototype as { send(): Promise<void> }, 'send', () => sent)
-    process.env.BALSA_ENDPOINTS = cluster.addresses.join()
+    const { env } = process
+    t.after(() => (process.env = env))
+    process.env = { ...env, BALSA_ENDPOINTS: cluster.addresses.join() }
     const apps = await Promise.all(
       [1, 2].map(() => NestFactory.createApplicationContext(AppModule, { logger: false })),
     )

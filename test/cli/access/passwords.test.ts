@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict'
 import { PassThrough } from 'node:stream'
-import { describe, it } from 'node:test'
+import { after, before, describe, it } from 'node:test'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { fakeWorld } from '../support/fake-context.ts'
 
 // Readline reads the real environment, and disables line editing on a dumb terminal.
-process.env.TERM = 'xterm'
+const { env } = process
+before(() => void (process.env = { ...env, TERM: 'xterm' }))
+after(() => void (process.env = env))
 
 /** A world on a terminal, and the changes that reached its client. */
 function terminal(isTTY = true) {
