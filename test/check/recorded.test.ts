@@ -6,7 +6,7 @@ import { registerModel } from '../../src/tools/check/models/register.ts'
 import { needs } from '../support/needs.ts'
 import { HISTORIES, parseAppend, parseJepsen, readRecorded, recorded } from './support/shared.ts'
 
-/** The time limit for the whole set, including windows. It normally takes well under a second. */
+/** The limit on CPU time for the whole set, including windows. It normally takes well under a second. */
 const MAX_SECONDS = 20
 
 describe('third-party histories', needs(HISTORIES), () => {
@@ -14,7 +14,7 @@ describe('third-party histories', needs(HISTORIES), () => {
     const verdicts = JSON.parse(readRecorded('jepsen-etcd', 'verdicts.json')) as Record<string, boolean>
     const names = recorded('jepsen-etcd', '.log')
     assert.equal(names.length, 60)
-    const started = performance.now()
+    const started = process.cpuUsage()
     for (const name of names) {
       const result = check(parseJepsen(readRecorded('jepsen-etcd', name)), registerModel)
       assert.equal(result.verdict, verdicts[name] ? 'linearizable' : 'violation', name)
@@ -23,7 +23,7 @@ describe('third-party histories', needs(HISTORIES), () => {
         assert.ok(window.operations.length <= 6, `${name}: ${window.operations.length} operations`)
       }
     }
-    assert.ok(performance.now() - started < MAX_SECONDS * 1000)
+    assert.ok(process.cpuUsage(started).user < MAX_SECONDS * 1_000_000)
   })
 
   it('get the known verdicts for text values under keys', () => {

@@ -8,6 +8,7 @@ import { BalsaClient } from '../../src/client/client.ts'
 import { handleSignalsAsPid1 } from '../../src/cli/signals.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { needs } from '../support/needs.ts'
+import { until } from '../support/until.ts'
 
 const MAIN = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 
@@ -41,9 +42,9 @@ describe('PID 1 in a container', () => {
       const outer = spawn('unshare', [...AS_PID_1, ...program], { stdio: ['ignore', 'pipe', 'inherit'] })
       const ended = once(outer, 'close') as Promise<[number | null]>
       // It prints a change only after the watch has started.
-      const timer = setInterval(() => void client.put('a', 'b'), 100)
-      await once(outer.stdout, 'data')
-      clearInterval(timer)
+      let hasPrinted = false
+      outer.stdout.once('data', () => (hasPrinted = true))
+      await until('the watch to print a change', () => client.put('a', 'b').then(() => hasPrinted))
       const [first] = readFileSync(`/proc/${outer.pid}/task/${outer.pid}/children`, 'utf8').split(' ')
       process.kill(Number(first), signal)
       assert.deepEqual(await ended, [signal === 'SIGTERM' ? 143 : 130, null])

@@ -9,6 +9,7 @@ import {
   type Value,
 } from '../../src/index.ts'
 import { Level } from '../../src/wire/feature-level.ts'
+import { clientOnManualClock } from '../support/client-stack.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { setLimit } from '../../src/client/admin/operator-call.ts'
 
@@ -144,9 +145,9 @@ describe('increment', () => {
     await assert.rejects(ann.increment('n'), { code: 'PERMISSION_DENIED' })
   })
 
-  it('is refused until all nodes support it', async () => {
+  it('is refused until all nodes support it', async (t) => {
     await using old = await startLiveNode({}, undefined, Level.Encryption)
-    await using early = new BalsaClient({ endpoints: [old.clientAddress], timeoutMs: 500 })
+    await using early = new BalsaClient({ endpoints: [old.clientAddress] })
     await early.put('n', '1', { timeoutMs: 10_000 })
     // At a timeout, a retry may happen to be in flight. Right after a refusal, none is.
     const refused = new AbortController()
@@ -154,14 +155,20 @@ describe('increment', () => {
     const options = { signal: refused.signal, timeoutMs: 10_000 }
     await assert.rejects(early.increment('n', 1, options), { outcomeUnknown: false })
     assert.match(String(refused.signal.reason), /a newer release/)
-    await assert.rejects(early.increment('n'), /a newer release/)
+    const { client: late, clock } = clientOnManualClock(old.clientAddress)
+    t.after(() => late.close())
+    late.once('disconnect', () => clock.pass(500))
+    await assert.rejects(late.increment('n', 1, { timeoutMs: 500 }), /a newer release/)
   })
 })
 
 describe('updates from one client', () => {
   const plusOne = (entry: Entry | undefined) => `${Number(entry?.text() ?? 0) + 1}`
 
-  it('take turns, even across namespaces, and return what they wrote', async () => {
+  it('take turns, even across namespaces, and return what they wrote', async (t) => {
+    // On a real clock, a call skips its first attempt if the read is slow.
+    const { client } = clientOnManualClock(node.clientAddress)
+    t.after(() => client.close())
     let attempts = 0
     const inner = client.namespace('vis')
     const counted = (entry: Entry | undefined) => (attempts++, plusOne(entry))
@@ -227,16 +234,19 @@ describe('updates from one client', () => {
     assert.deepEqual([await text('slow'), runs], ['21', 40])
   })
 
-  it('give up their place on a timeout or an abort, without letting others overtake', async () => {
+  it('give up their place on a timeout or an abort, without letting others overtake', async (t) => {
+    const { client, clock } = clientOnManualClock(node.clientAddress)
+    t.after(() => client.close())
     const ahead = times(200, () => client.update('line', plusOne))
     const stop = new AbortController()
     const abortSoon = () => (setImmediate(() => stop.abort()), 'aborted')
+    const timeOutSoon = () => (setImmediate(() => clock.pass(20)), 'late')
     const [, , last] = await Promise.all([
       assert.rejects(client.update('line', abortSoon, { signal: stop.signal }), { code: 'ABORTED' }),
-      assert.rejects(
-        client.update('line', () => 'late', { timeoutMs: 20 }),
-        { code: 'TIMEOUT', outcomeUnknown: false },
-      ),
+      assert.rejects(client.update('line', timeOutSoon, { timeoutMs: 20 }), {
+        code: 'TIMEOUT',
+        outcomeUnknown: false,
+      }),
       client.update('line', plusOne),
       ahead,
     ])

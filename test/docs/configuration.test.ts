@@ -15,8 +15,10 @@ import { MAX_FAST_BYTES } from '../../src/wire/exchange/fast-writes.ts'
 import { MAX_REQUEST_ITEMS } from '../../src/wire/keys/reads.ts'
 import { MAX_NESTING_DEPTH } from '../../src/wire/keys/transaction.ts'
 import { DEFAULT_MAX_RESPONSE_BYTES } from '../../src/wire/commands/transaction.ts'
+import { TEMP_SUFFIX } from '../../src/storage/node-disk.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { until } from '../support/until.ts'
 
 const PAGE = new URL('../../docs/configuration.md', import.meta.url)
 
@@ -118,7 +120,11 @@ describe('the reference for nodes', () => {
     const named = cellsOf(tableUnder('The data directory', 'formats.md')).flatMap(([names]) =>
       Array.from(names!.matchAll(/`([^`/]+)\/?`/g), ([, name]) => name),
     )
-    const found = readdirSync(join(dir, 'n1')).map((name) => name.replace(/^state-\d+$/, 'state-N'))
+    const names = await until('the node to finish replacing its files', () => {
+      const all = readdirSync(join(dir, 'n1'))
+      return !all.some((name) => name.endsWith(TEMP_SUFFIX)) && all
+    })
+    const found = names.map((name) => name.replace(/^state-\d+$/, 'state-N'))
     assert.ok(found.length > 4)
     assert.deepEqual(
       found.filter((name) => !named.includes(name)),

@@ -164,14 +164,15 @@ describe('unary calls', () => {
   })
 
   it('ignore a response after the client disconnects', async () => {
-    const gone = new Promise<UnaryCall>((resolve) => {
-      handler = (call) => call.onCancel(() => resolve(call))
-    })
     const stream = open()
+    const gone = new Promise<UnaryCall>((resolve) => {
+      handler = (call) => {
+        call.onCancel(() => resolve(call))
+        stream.close(constants.NGHTTP2_CANCEL)
+      }
+    })
     stream.on('error', () => {})
     stream.end(frame(Buffer.from('x')))
-    await new Promise((resolve) => setTimeout(resolve, 20))
-    stream.close(constants.NGHTTP2_CANCEL)
     ;(await gone).respond(Buffer.from('nobody hears it'))
     handler = echo
     assert.equal((await asked(frame(Buffer.from('next')))).trailers['grpc-status'], '0')

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { connect, type IncomingHttpHeaders } from 'node:http2'
-import { after, before, describe, it } from 'node:test'
-import { setTimeout } from 'node:timers/promises'
+import { after, before, describe, it, type TestContext } from 'node:test'
 import { Client, credentials, status, type ClientDuplexStream, type ServiceError } from '@grpc/grpc-js'
 import { grpcFrame } from '../../../bench/etcd/h2load.ts'
 import { BalsaClient } from '../../../src/index.ts'
@@ -17,7 +16,9 @@ import {
 import { loadProtos } from '../../../src/wire/proto.ts'
 import { exchangeMethod, kvMethods } from '../../../src/wire/services.ts'
 import { getManyRequest, getRequest } from '../../../src/wire/unary/reads.ts'
+import { clientOnManualClock, realConnector } from '../../support/client-stack.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
+import { until } from '../../support/until.ts'
 import { healthClient, PlainClient } from '../../requests/support/plain-client.ts'
 
 const HELLO = { protocolMin: 1, protocolMax: 1, forward: false, clusterId: new Uint8Array(0) }
@@ -222,17 +223,32 @@ describe("a node's services", () => {
 })
 
 describe('a node at its client limit', () => {
-  it('refuses new clients with a message in any protocol, keeps serving existing ones, and reports healthy', async () => {
+  /** Times out right after the node has refused the connection, however long that takes. */
+  async function getUntilRefused(t: TestContext, endpoint: string): Promise<void> {
+    const connector = realConnector()
+    const { client, clock } = clientOnManualClock(endpoint, connector)
+    await using _client = client
+    const connect = connector.connect.bind(connector)
+    t.mock.method(connector, 'connect', (...[to, listener, ...rest]: Parameters<typeof connect>) => {
+      const closed: typeof listener.closed = (why) => {
+        listener.closed(why)
+        setImmediate(() => clock.pass(300))
+      }
+      return connect(to, { message: (bytes) => listener.message(bytes), closed }, ...rest)
+    })
+    await client.get('a', { timeoutMs: 300 })
+  }
+
+  it('refuses new clients with a message in any protocol, keeps serving existing ones, and reports healthy', async (t) => {
     const node = await startLiveNode({ maxConnections: '1' })
     const words = /reached its limit of 1 client connections \(--max-connections/
-    const [first, second] = [{}, { timeoutMs: 300 }].map(
-      (options) => new BalsaClient({ endpoints: [node.clientAddress], ...options }),
-    ) as [BalsaClient, BalsaClient]
+    const connect = () => new BalsaClient({ endpoints: [node.clientAddress] })
+    const [first, second] = [connect(), connect()]
     const plain = new PlainClient(node.clientAddress, loadProtos(), 'balsa.v1.Kv')
     const health = healthClient(node.clientAddress)
     try {
       await first.put('a', '1')
-      await assert.rejects(second.get('a'), words)
+      await assert.rejects(getUntilRefused(t, node.clientAddress), words)
       await assert.rejects(plain.call('Get', { key: Buffer.from('a') }), (error: ServiceError) => {
         assert.equal(error.code, status.UNAVAILABLE)
         return words.test(error.details)
@@ -241,7 +257,7 @@ describe('a node at its client limit', () => {
       assert.equal((await second.status()).nodes[0]!.health, 'serving')
       assert.equal((await first.get('a'))?.text(), '1')
       await first.close()
-      assert.equal((await second.get('a', { timeoutMs: 5000 }))?.text(), '1')
+      assert.equal((await second.get('a'))?.text(), '1')
     } finally {
       for (const each of [first, second, plain, health]) await each.close()
       await node.stop()
@@ -254,14 +270,13 @@ describe('a node that stops while its process keeps running', () => {
     const node = await startLiveNode()
     const session = connect(`http://${node.clientAddress}`)
     try {
-      const closed = once(session, 'close')
       const headers = { ':method': 'POST', 'content-type': 'application/grpc', te: 'trailers' }
       const stream = session.request({ ...headers, ':path': exchangeMethod.path }, { endStream: false })
       stream.on('error', () => {})
       stream.write(grpcFrame(Buffer.from(encodeClientHello(HELLO))))
       await once(stream, 'data')
       await node.stop()
-      await Promise.race([closed, setTimeout(1000).then(() => assert.fail('it is open still'))])
+      await until('the connection to close', () => session.destroyed)
     } finally {
       session.destroy()
     }

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { DUPLICATE_SIGNAL_MS } from '../../../src/cli/signals.ts'
 import type { RunningNode } from '../../../src/server/node.ts'
 import { DamagedDataError, DiskFullError, type StopError } from '../../../src/common/errors.ts'
@@ -73,7 +72,9 @@ describe('balsa serve', () => {
     })
   }
 
-  it('stops a draining node immediately on a second signal', async () => {
+  it('stops a draining node immediately on a second signal', async (t) => {
+    let nowMs = 0
+    t.mock.method(performance, 'now', () => nowMs)
     const { startNode } = fakeNode()
     let told = 0
     const world = fakeWorld({
@@ -89,7 +90,7 @@ describe('balsa serve', () => {
     // npm forwards a signal that the node may also have received directly.
     world.signals.emit('SIGTERM')
     assert.equal(told, 1)
-    await sleep(DUPLICATE_SIGNAL_MS + 50)
+    nowMs += DUPLICATE_SIGNAL_MS + 1
     world.signals.emit('SIGTERM')
     assert.equal(await exit, 0)
     assert.equal(told, 2)
