@@ -12,7 +12,7 @@ import { helloOf } from '../../src/client/dispatch/node-stream.ts'
 import { grpcConnector } from '../../src/client/network/grpc-connector.ts'
 import { systemClock } from '../../src/common/clock.ts'
 import { MockProxy } from '../client/mock-proxy.ts'
-import { allFeatures, type LiveNode, peersOf, startMember } from '../support/live-cluster.ts'
+import { allFeatures, type LiveNode, peersOf, launchMember } from '../support/live-cluster.ts'
 import { reservePorts } from '../support/ports.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
@@ -55,7 +55,7 @@ describe('a command whose first endpoint is impaired', () => {
     const [dir, peers] = [temporaryDirectory(), await peersOf(3)]
     // The long election timeouts keep n1 the leader.
     const start = (id: string, addresses = peers, electionMs = id === 'n1' ? '2000' : '20000') =>
-      startMember({ id, dir: join(dir, id), peers: addresses, clusterName: 'balsa' }, { electionMs })
+      launchMember({ id, dir: join(dir, id), peers: addresses, clusterName: 'balsa' }, { electionMs })
     nodes = await Promise.all(['n1', 'n2', 'n3'].map((id) => start(id)))
     await allFeatures(nodes)
     await prepareForCommands(nodes[0]!.clientAddress)

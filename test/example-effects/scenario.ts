@@ -5,7 +5,7 @@ import { BalsaClient, type Entry } from '../../src/index.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import { ENTRY_KEYS } from '../../src/storage/log/log-records.ts'
 import { decodeEntries } from '../../src/wire/log/entry.ts'
-import { allFeatures, startLiveNode } from '../support/live-cluster.ts'
+import { allFeatures, launchLiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { reservePorts } from '../support/ports.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
@@ -76,7 +76,7 @@ export async function runScenario(example: Example, fault: Fault, tree: string):
   if (fault === 'outage') {
     await node.stop()
     await sleep(TTL_MS)
-    node = await startLiveNode(settings)
+    node = await launchLiveNode(settings)
     await expireLocks(client)
   }
   if (fault === 'pause' || fault === 'takeover') {

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { BalsaClient } from '../../src/index.ts'
 import { inspectIdentity } from '../../src/storage/identity.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { peersOf, startMember } from '../support/live-cluster.ts'
+import { peersOf, launchMember, serving } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { hasRecording, RECORDED_RELEASES, unpackDirectory } from './recording.ts'
@@ -24,11 +24,12 @@ for (const release of RECORDED_RELEASES.filter((each) => hasRecording(each, 'joi
 
     it('continues with both nodes, at new addresses', async () => {
       const cluster = { clusterName: 'grown', peers: await peersOf(2) }
-      await using founder = await startMember({ ...cluster, id: 'n1', dir: unpacked(release, 'founder') })
-      await using joined = await startMember(
+      await using founder = await launchMember({ ...cluster, id: 'n1', dir: unpacked(release, 'founder') })
+      await using joined = await launchMember(
         { ...cluster, id: 'n2', dir: unpacked(release, 'joined') },
         { joinAs: 'learner' },
       )
+      await serving([founder, joined])
       await using client = new BalsaClient({ endpoints: [founder.clientAddress] })
       assert.equal((await client.get('greeting'))?.text(), 'hello')
       await until('n2 to be ready', async () => (await fetch(`http://${joined.clientAddress}/readyz`)).ok)

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { MIB } from '../../src/common/units.ts'
-import { peersOf, startMember } from '../support/live-cluster.ts'
+import { peersOf, launchMember } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 describe('a node with 256 MiB and no leader', () => {
   it('holds 8 MiB of puts, shows them under their name, and refuses the rest', async (t) => {
     const member = { id: 'n1', dir: temporaryDirectory(), peers: await peersOf(3), clusterName: 'ledger' }
-    const node = await startMember(member, { memory: '256MiB', electionMs: '5000' })
+    const node = await launchMember(member, { memory: '256MiB', electionMs: '5000' })
     t.after(() => node.kill())
     const metrics = async (): Promise<string> => (await fetch(`http://${node.clientAddress}/metrics`)).text()
     const heldBytes = async (): Promise<number> => {

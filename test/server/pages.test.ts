@@ -9,7 +9,7 @@ import { METRICS } from '../../src/telemetry/metrics.ts'
 import type { RunningNode } from '../../src/server/node.ts'
 import { healthClient } from '../requests/support/plain-client.ts'
 import { http2Request } from '../support/http2-requests.ts'
-import { startLiveNode } from '../support/live-cluster.ts'
+import { launchLiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { until } from '../support/until.ts'
 
 interface PageResponse {
@@ -216,7 +216,7 @@ describe("a node's HTTP endpoints", () => {
 })
 
 it('a node without a majority is live but not ready, and reports why', async () => {
-  const node = await startLiveNode({ peers: 'n1=127.0.0.1:1,n2=127.0.0.1:2,n3=127.0.0.1:3' })
+  const node = await launchLiveNode({ peers: 'n1=127.0.0.1:1,n2=127.0.0.1:2,n3=127.0.0.1:3' })
   try {
     assert.equal((await fetchPage(node, '/livez')).status, 200)
     assert.equal((await fetchPage(node, '/readyz/leader')).status, 503)

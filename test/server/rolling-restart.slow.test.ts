@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { UnaryClient } from '../../bench/clusters/unary.ts'
 import { BalsaClient } from '../../src/index.ts'
-import { allFeatures, type LiveNode, peersOf, startMember } from '../support/live-cluster.ts'
+import { allFeatures, type LiveNode, peersOf, launchMember } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { ConstantCalls, METHODS } from './support/constant-calls.ts'
@@ -20,7 +20,7 @@ async function startCluster(): Promise<Cluster> {
   const [dir, peers] = [temporaryDirectory(), await peersOf(3)]
   const ids = ['n1', 'n2', 'n3']
   const start = (id: string): Promise<LiveNode> =>
-    startMember({ id, dir: join(dir, id), peers, clusterName: 'rolling' }, { electionMs: '1000' })
+    launchMember({ id, dir: join(dir, id), peers, clusterName: 'rolling' }, { electionMs: '1000' })
   const nodes = await Promise.all(ids.map(start))
   await allFeatures(nodes)
   await using client = new BalsaClient({ endpoints: nodes.map(({ clientAddress }) => clientAddress) })

@@ -5,7 +5,7 @@ import { BalsaClient } from '../../src/client/client.ts'
 import type { StateMachine } from '../../src/kv/types.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { ServingGuard } from '../../src/replica/peers/serving-guard.ts'
-import { LiveCluster, peersOf, startMember } from '../support/live-cluster.ts'
+import { LiveCluster, peersOf, launchMember } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
@@ -37,7 +37,7 @@ async function assertRefuses(address: string, why: RegExp): Promise<void> {
 describe("a node's own state", { concurrency: true }, () => {
   it('is not served before the node has any', async () => {
     const member = { id: 'n1', dir: temporaryDirectory(), peers: await peersOf(3), clusterName: 'empty' }
-    await using node = await startMember(member)
+    await using node = await launchMember(member)
     await assertRefuses(node.clientAddress, /does not have the cluster's data yet/)
     await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 300 })
     // A call that times out while it waits for the node's response can only say that there is no leader.

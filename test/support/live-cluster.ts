@@ -14,12 +14,24 @@ export type Settings = Readonly<Record<string, string>>
 export type LiveNode = RunningNode & AsyncDisposable
 
 /**
- * Starts a node in this process, with real gRPC and LevelDB. By default it forms a single-node cluster in a new
- * directory and elects itself immediately.
+ * Starts a node in this process, with real gRPC and LevelDB, and resolves when it serves. By default it forms a
+ * single-node cluster in a new directory, and then has enabled all of its features too.
  * @param log receives its log lines, at every level
  * @param featureLevel the highest level that it supports, to imitate an older release. Default: the newest
  */
 export async function startLiveNode(
+  settings: Settings = {},
+  log?: DestinationStream,
+  featureLevel?: number,
+): Promise<LiveNode> {
+  const node = await launchLiveNode(settings, log, featureLevel)
+  const isAlone = settings.join === undefined && !settings.peers?.includes(',')
+  await serving([node], isAlone ? node.featureLevel : 0)
+  return node
+}
+
+/** Like `startLiveNode`, but resolves as soon as the ports are open. For a node that cannot serve yet. */
+export async function launchLiveNode(
   settings: Settings = {},
   log?: DestinationStream,
   featureLevel?: number,
@@ -42,16 +54,48 @@ export interface Membership {
   readonly clusterName: string
 }
 
-/** Starts a member of a cluster in this process. */
+/** Starts a member of a cluster in this process, and resolves when it serves. So start a majority concurrently. */
 export function startMember(
-  { id, dir, peers, clusterName }: Membership,
+  member: Membership,
   settings: Settings = {},
   log?: DestinationStream,
 ): Promise<LiveNode> {
+  return startLiveNode({ ...settingsOf(member), ...settings }, log)
+}
+
+/** Like `startMember`, but resolves as soon as the ports are open. For a node that cannot serve yet. */
+export function launchMember(
+  member: Membership,
+  settings: Settings = {},
+  log?: DestinationStream,
+): Promise<LiveNode> {
+  return launchLiveNode({ ...settingsOf(member), ...settings }, log)
+}
+
+function settingsOf({ id, dir, peers, clusterName }: Membership): Settings {
   const peer = peers.split(',').find((each) => each.startsWith(`${id}=`))!
   const place = { id, data: dir, peers, clusterName, peerListen: peer.slice(id.length + 1) }
-  const times = { heartbeatMs: '50', electionMs: '300' }
-  return startLiveNode({ ...place, ...times, minFreeBytes: '0', ...settings }, log)
+  return { ...place, heartbeatMs: '50', electionMs: '300', minFreeBytes: '0' }
+}
+
+/**
+ * Resolves when these nodes are ready, as /readyz reports it, and have reached a feature level. If they never are, it
+ * kills them, because the caller has no chance to, and they would keep the process alive.
+ */
+export async function serving(nodes: readonly RunningNode[], level = 0): Promise<void> {
+  const problems = (): string[] =>
+    nodes.flatMap((node) => {
+      const { checks, clusterLevel } = node.probe!()
+      const failures = checks.filter(({ passed }) => !passed).map(({ words }) => words)
+      if (clusterLevel < level) failures.push(`at feature level ${clusterLevel} of ${level}`)
+      return failures.map((failure) => `\n${node.clientAddress}: ${failure}`)
+    })
+  try {
+    await until('the nodes to serve', () => problems().length === 0, { evidence: () => problems().join('') })
+  } catch (error) {
+    await Promise.all(nodes.map((node) => node.kill()))
+    throw error
+  }
 }
 
 /** Returns `n1=127.0.0.1:PORT,…` with unused ports. */
@@ -82,6 +126,7 @@ export class LiveCluster implements AsyncDisposable {
     this.client = new BalsaClient({ endpoints: this.addresses, timeoutMs: 20_000 })
   }
 
+  /** Resolves when every node serves, and has enabled the features that all of them support. */
   static async start(
     dir: string,
     count: number,
@@ -91,14 +136,16 @@ export class LiveCluster implements AsyncDisposable {
   ): Promise<LiveCluster> {
     const peers = await peersOf(count)
     const ids = Array.from({ length: count }, (_, i) => `n${i + 1}`)
-    const start = (id: string) => startMember({ id, dir: join(dir, id), peers, clusterName }, settings, log)
-    const cluster = new LiveCluster(await Promise.all(ids.map(start)))
-    await cluster.#serving()
+    const start = (id: string) => launchMember({ id, dir: join(dir, id), peers, clusterName }, settings, log)
+    const nodes = await Promise.all(ids.map(start))
+    await serving(nodes, Math.min(...nodes.map(({ featureLevel }) => featureLevel)))
+    const cluster = new LiveCluster(nodes)
+    await cluster.#connect()
     return cluster
   }
 
-  /** Waits until every node knows the leader, since a majority can elect one before the last node is up. */
-  async #serving(): Promise<void> {
+  /** Waits until the client sees every node as healthy, which takes more than being ready. */
+  async #connect(): Promise<void> {
     await until('all nodes to serve', async () => {
       const { nodes } = await this.client.status()
       return nodes.length === this.nodes.length && nodes.every(({ health }) => health === 'serving')

@@ -12,7 +12,7 @@ import { NO_BYTES } from '../../../src/wire/encoding/protobuf.ts'
 import { kvMethods } from '../../../src/wire/services.ts'
 import { callUnary } from '../../cluster/support/unary.ts'
 import { REQUESTS } from '../../requests/support/requests.ts'
-import { allFeatures, type LiveNode, peersOf, startMember } from '../../support/live-cluster.ts'
+import { allFeatures, type LiveNode, peersOf, launchMember } from '../../support/live-cluster.ts'
 import { statusDetailsIn, type Trailers } from '../../support/status-details.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
@@ -45,7 +45,7 @@ describe('for a stock gRPC client', () => {
 
   before(async () => {
     const [peers, directory] = [await peersOf(2), temporaryDirectory()]
-    start = (id) => startMember({ id, dir: `${directory}/${id}`, peers, clusterName: 'stock' })
+    start = (id) => launchMember({ id, dir: `${directory}/${id}`, peers, clusterName: 'stock' })
     nodes = await Promise.all([start('n1'), start('n2')])
     await allFeatures(nodes)
     client = new BalsaClient({ endpoints: [nodes[0].clientAddress], timeoutMs: 20_000, login })

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Client, credentials, Metadata, status, type ServiceError } from '@grpc/grpc-js'
-import { peersOf, startMember } from '../../support/live-cluster.ts'
+import { peersOf, launchMember } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { ETCD_PROTOS } from './support/etcd-client.ts'
 
@@ -17,7 +17,7 @@ const KEY = Buffer.from('k').toString('base64')
 describe('a node without a leader', () => {
   it('fails fast for etcd clients that require a leader, over gRPC and JSON', async () => {
     const member = { id: 'n1', dir: temporaryDirectory(), peers: await peersOf(3), clusterName: 'cut off' }
-    await using node = await startMember(member)
+    await using node = await launchMember(member, { heartbeatMs: '10', electionMs: '50' })
     const client = new Client(node.clientAddress, credentials.createInsecure())
     const metadata = new Metadata()
     metadata.set('hasleader', 'true')

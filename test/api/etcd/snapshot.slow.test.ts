@@ -7,7 +7,7 @@ import { SpaceProbe } from '../../../src/storage/disk-space.ts'
 import { type EtcdSnapshot, readEtcdSnapshot } from '../../../src/backup/etcd-snapshot/reader.ts'
 import { balsa, balsaOk } from '../../cli/support/balsa.ts'
 import { PlainClient } from '../../requests/support/plain-client.ts'
-import { allFeatures, peersOf, startMember, startLiveNode } from '../../support/live-cluster.ts'
+import { allFeatures, peersOf, launchMember, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { byGrpc, ETCD_PROTOS } from './support/etcd-client.ts'
@@ -100,15 +100,15 @@ describe('a snapshot for etcd', () => {
     const hasWrite = async (address: string): Promise<boolean> =>
       (await save(address)).includes('acknowledged')
     {
-      await using first = await startMember(one!)
-      await using second = await startMember(two!)
+      await using first = await launchMember(one!)
+      await using second = await launchMember(two!)
       await allFeatures([first, second])
       await balsaOk('put', 'key', 'acknowledged', '--endpoints', first.clientAddress)
       // On a busy machine, an election may interrupt this.
       for (const { clientAddress } of [first, second])
         await until('a snapshot with the write', () => hasWrite(clientAddress).catch(() => false))
     }
-    await using last = await startMember(one!)
+    await using last = await launchMember(one!)
     assert.ok(await hasWrite(last.clientAddress))
   })
 

@@ -14,7 +14,7 @@ import {
 import { Replica } from '../../../src/replica/replica.ts'
 import { Checkpointer } from '../../../src/replica/state/checkpointer.ts'
 import { http2Request } from '../../support/http2-requests.ts'
-import { allFeatures, type LiveNode, peersOf, startMember } from '../../support/live-cluster.ts'
+import { allFeatures, type LiveNode, peersOf, launchMember } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { byGrpc, byJson } from './support/etcd-client.ts'
@@ -52,7 +52,7 @@ class Pair implements AsyncDisposable {
   startNode(id: string): Promise<LiveNode> {
     const member = { id, dir: join(this.#dir, id), peers: this.#peers, clusterName: 'balsa' }
     // The long timeout makes n1 the leader.
-    return startMember(member, {
+    return launchMember(member, {
       electionMs: id === 'n1' ? '300' : '1000',
       leaderPriority: id === 'n1' ? '1' : '0',
     })

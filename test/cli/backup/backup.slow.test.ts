@@ -9,7 +9,7 @@ import { UnavailableError, WrongDirectoryError } from '../../../src/common/error
 import { KvStateMachine } from '../../../src/kv/state-machine.ts'
 import { readBackup } from '../../../src/backup/content.ts'
 import { MemoryStateStore } from '../../../src/storage/memory-stores.ts'
-import { LiveCluster, peersOf, startMember } from '../../support/live-cluster.ts'
+import { LiveCluster, peersOf, launchMember } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa } from '../support/balsa.ts'
 import { clusterFile } from '../support/local-cluster.ts'
@@ -177,7 +177,7 @@ describe('a backup of a running cluster', () => {
   it('is accepted by a node before it starts work, so that no other node is tried', async () => {
     const dir = temporaryDirectory()
     const place = { id: 'n1', dir: join(dir, 'n1'), peers: await peersOf(2), clusterName: 'old' }
-    const alone = await startMember(place)
+    const alone = await launchMember(place)
     const taken: string[] = []
     try {
       const [dead] = (await peersOf(1)).split('=').slice(1)
@@ -222,7 +222,7 @@ describe('a restored cluster', () => {
     ] as const) {
       const peers = await peersOf(3)
       const place = (id: string, clusterName: string) =>
-        startMember({ id, dir: join(dir, clusterName, id), peers, clusterName })
+        launchMember({ id, dir: join(dir, clusterName, id), peers, clusterName })
       const nodes = await Promise.all([place('n1', majority), place('n2', majority), place('n3', stranger)])
       const endpoints = nodes.map(({ clientAddress }) => clientAddress)
       const at = (node: number) => ['--endpoints', endpoints[node]!, '--timeout', '20s']
@@ -238,7 +238,7 @@ describe('a restored cluster', () => {
         await Promise.all(nodes.map((node) => node.stop()))
       }
       // Its directory does not start under the other cluster's name either.
-      const wrong = startMember({ id: 'n3', dir: join(dir, stranger, 'n3'), peers, clusterName: majority })
+      const wrong = launchMember({ id: 'n3', dir: join(dir, stranger, 'n3'), peers, clusterName: majority })
       await assert.rejects(wrong, WrongDirectoryError)
     }
   })

@@ -5,7 +5,7 @@ import { BalsaClient } from '../../../src/client/client.ts'
 import { callLogLevel } from '../../../src/client/admin/log-level.ts'
 import { resolveConfig } from '../../../src/config/config.ts'
 import { startNode } from '../../../src/server/node.ts'
-import { allFeatures, startLiveNode } from '../../support/live-cluster.ts'
+import { allFeatures, serving, startLiveNode } from '../../support/live-cluster.ts'
 import { reservePorts } from '../../support/ports.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
@@ -41,6 +41,7 @@ describe('balsa log-level', () => {
     const logger = pino({}, { write: (line) => void (log += line) })
     const node = await startNode(resolveConfig({ flags, env: {} }).config, { logger, version: '' })
     t.after(() => node.stop())
+    await serving([node], node.featureLevel)
     assert.equal(await balsa(node, 'log-level'), '0 n1 info\n')
     assert.equal(await balsa(node, 'log-level debug --node n1'), '0 n1 debug (was info)\n')
     assert.match(await balsa(node, 'put k v'), /^0\b/)

@@ -6,7 +6,7 @@ import { describe, it } from 'node:test'
 import { BalsaClient } from '../../../src/client/client.ts'
 import { OlderCopyError } from '../../../src/common/errors.ts'
 import type { RunningNode } from '../../../src/server/node.ts'
-import { peersOf, startMember } from '../../support/live-cluster.ts'
+import { peersOf, launchMember } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { balsa } from '../support/balsa.ts'
@@ -28,7 +28,7 @@ class Nodes implements AsyncDisposable {
 
   /** @param peers the peer addresses given to this node */
   async start(id: string, dir = this.dataOf(id), peers = this.#peers): Promise<RunningNode> {
-    const node = await startMember({ id, dir, peers, clusterName: 'copies' })
+    const node = await launchMember({ id, dir, peers, clusterName: 'copies' })
     if (dir === this.dataOf(id)) this.#running.set(id, node)
     return node
   }
@@ -168,7 +168,7 @@ describe('a node that is started on an older copy of its data directory', () => 
     const rescue = { id: 'n1', dir: join(dir, 'rescued'), peers: await peersOf(1), clusterName: 'rescued' }
     const restore = ['restore', file, '--node', 'n1', '--data', rescue.dir, '--members', 'n1']
     assert.equal((await balsa(...restore, '--cluster-name', 'rescued')).exitCode, 0)
-    const rescued = await startMember(rescue)
+    const rescued = await launchMember(rescue)
     assert.ok(await holds([rescued.clientAddress], 'lost'), 'what is missing can be read')
     await rescued.stop()
 

@@ -5,7 +5,7 @@ import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { type Level, NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import { startNode } from '../../../src/server/node.ts'
 import { balsa, balsaOk, realWorld } from '../../cli/support/balsa.ts'
-import { allFeatures, LiveCluster, peersOf, startLiveNode, startMember } from '../../support/live-cluster.ts'
+import { allFeatures, LiveCluster, peersOf, startLiveNode, launchMember } from '../../support/live-cluster.ts'
 import { BalsaClient } from '../../../src/index.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
@@ -15,7 +15,7 @@ describe('--max-feature-level', () => {
     const [dir, peers] = [temporaryDirectory(), await peersOf(2)]
     let log = ''
     const start = (id: string, maxFeatureLevel: string) =>
-      startMember(
+      launchMember(
         { id, dir: join(dir, id), peers, clusterName: 'held' },
         { maxFeatureLevel, logLevel: 'warn' },
         { write: (line) => void (log += line) },
@@ -49,7 +49,7 @@ describe('--max-feature-level', () => {
   it('is named by every command that needs a higher level, through the leader or a follower', async () => {
     const [dir, peers] = [temporaryDirectory(), await peersOf(2)]
     const start = (id: string) =>
-      startMember({ id, dir: join(dir, id), peers, clusterName: 'held' }, { maxFeatureLevel: '1' })
+      launchMember({ id, dir: join(dir, id), peers, clusterName: 'held' }, { maxFeatureLevel: '1' })
     await using n1 = await start('n1')
     await using n2 = await start('n2')
     await using source = await startLiveNode()
