@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { logInAsRootAndReader } from '../support/console-users.ts'
 import { callConsole } from '../support/console.ts'
-import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
+import { allFeatures, LiveCluster, STABLE_LEADER } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
@@ -13,7 +13,7 @@ describe("the Cluster page's totals and leadership transfer", () => {
     callConsole(cluster.addresses[0]!, 'transferLeader', { to }, token)
 
   before(async () => {
-    cluster = await LiveCluster.start(temporaryDirectory(), 2, 'facts')
+    cluster = await LiveCluster.start(temporaryDirectory(), 2, 'facts', STABLE_LEADER)
     await allFeatures(cluster.nodes)
   })
   after(() => cluster[Symbol.asyncDispose]())

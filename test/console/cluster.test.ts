@@ -6,14 +6,14 @@ import type { ClusterStatus } from '../../src/client/admin/status.ts'
 import type { ClusterOverview } from '../../src/console/cluster/messages.ts'
 import { formatBytes } from '../../src/common/format.ts'
 import { fakeWorld } from '../cli/support/fake-context.ts'
-import { LiveCluster } from '../support/live-cluster.ts'
+import { LiveCluster, STABLE_LEADER } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 describe('the cluster overview', () => {
   let cluster: LiveCluster
   before(async () => {
-    cluster = await LiveCluster.start(temporaryDirectory(), 3, 'overview')
+    cluster = await LiveCluster.start(temporaryDirectory(), 3, 'overview', STABLE_LEADER)
   })
   after(() => cluster[Symbol.asyncDispose]())
 

@@ -5,7 +5,7 @@ import type { Api, RequestOf } from '../../src/console/api.ts'
 import type { KeyState } from '../../src/console/keys/types.ts'
 import { folderSize } from '../../src/console/ui/keys/sizes.ts'
 import { callConsole } from '../support/console.ts'
-import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
+import { allFeatures, LiveCluster, STABLE_LEADER } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
@@ -22,7 +22,7 @@ describe("the console's key methods, on a follower", () => {
 
   before(async () => {
     // A leader change would leave the outcome of a write unknown.
-    cluster = await LiveCluster.start(temporaryDirectory(), 2, 'keys', { electionMs: '1500' })
+    cluster = await LiveCluster.start(temporaryDirectory(), 2, 'keys', STABLE_LEADER)
     await allFeatures(cluster.nodes)
     const { nodes } = await cluster.client.status()
     follower = cluster.addresses[nodes.find(({ id }) => id === 'n1')!.role === 'leader' ? 1 : 0]!

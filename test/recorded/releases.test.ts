@@ -7,7 +7,7 @@ import type { BalsaClient } from '../../src/client/client.ts'
 import type { Entry } from '../../src/client/calls/results.ts'
 import { balsa } from '../cli/support/balsa.ts'
 import { TestNode } from '../support/cluster.ts'
-import { LiveCluster } from '../support/live-cluster.ts'
+import { LiveCluster, STABLE_LEADER } from '../support/live-cluster.ts'
 import { reservePorts } from '../support/ports.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
@@ -78,7 +78,7 @@ for (const format of [2, 3]) {
         unpackDirectory(format, dir, name)
         const answers = answersOf(format, name)
         for (const start of [1, 2]) {
-          await using cluster = await LiveCluster.start(dir, 3, 'recorded')
+          await using cluster = await LiveCluster.start(dir, 3, 'recorded', STABLE_LEADER)
           const { client } = cluster
           await compare(client, answers)
           const { leader, nodes } = await client.status()

@@ -11,6 +11,12 @@ import { until } from './until.ts'
 /** A node's settings by name, as a user would type them. */
 export type Settings = Readonly<Record<string, string>>
 
+/**
+ * For a test that assumes that the leader stays, or that a transfer succeeds. With the usual short election timeout, one
+ * slow sync on a busy disk breaks that. The first election does not wait for this timeout.
+ */
+export const STABLE_LEADER: Settings = { electionMs: '3000' }
+
 export type LiveNode = RunningNode & AsyncDisposable
 
 /**

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { allFeatures, LiveCluster } from '../../support/live-cluster.ts'
+import { allFeatures, LiveCluster, STABLE_LEADER } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { type EtcdCall, byGrpc, withToken } from './support/etcd-client.ts'
 
@@ -61,7 +61,7 @@ describe("permissions in etcd's API", () => {
   const asks = new Map<string, EtcdCall & Disposable>()
 
   before(async () => {
-    cluster = await LiveCluster.start(temporaryDirectory(), 3, 'rights')
+    cluster = await LiveCluster.start(temporaryDirectory(), 3, 'rights', STABLE_LEADER)
     await allFeatures(cluster.nodes)
     const { nodes } = await cluster.client.status()
     const { clientAddress } = nodes.find(({ role }) => role === 'follower')!

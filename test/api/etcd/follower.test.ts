@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { LiveCluster } from '../../support/live-cluster.ts'
+import { LiveCluster, STABLE_LEADER } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { type EtcdCall, byGrpc, byJson } from './support/etcd-client.ts'
 
@@ -20,7 +20,7 @@ describe("etcd's API on a follower", () => {
   let askJson: EtcdCall
 
   before(async () => {
-    cluster = await LiveCluster.start(temporaryDirectory(), 3, 'followed')
+    cluster = await LiveCluster.start(temporaryDirectory(), 3, 'followed', STABLE_LEADER)
     const { nodes } = await cluster.client.status()
     const [leader] = nodes.filter(({ role }) => role === 'leader')
     const [follower] = nodes.filter(({ role }) => role === 'follower')

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { balsa } from '../../cli/support/balsa.ts'
-import { LiveCluster } from '../../support/live-cluster.ts'
+import { LiveCluster, STABLE_LEADER } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { byGrpc, type EtcdCall } from './support/etcd-client.ts'
 import { Watching } from './support/watching.ts'
@@ -31,7 +31,7 @@ async function withRestored(
   const restored = await balsa('restore', file, ...target, '--json')
   assert.equal(restored.exitCode, 0, restored.errors)
   const { revision } = JSON.parse(restored.text) as { revision: number }
-  await using cluster = await LiveCluster.start(join(dir, 'new'), 2, 'new')
+  await using cluster = await LiveCluster.start(join(dir, 'new'), 2, 'new', STABLE_LEADER)
   const asks = cluster.addresses.map((address) => byGrpc(address))
   try {
     await use(

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { Level } from '../../../src/kv/feature-level.ts'
-import { allFeatures, LiveCluster, startLiveNode } from '../../support/live-cluster.ts'
+import { allFeatures, LiveCluster, startLiveNode, STABLE_LEADER } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { type EtcdCall, byGrpc } from './support/etcd-client.ts'
 
@@ -43,7 +43,7 @@ describe("etcd's transactions", () => {
   const asks: (EtcdCall & Disposable)[] = []
 
   before(async () => {
-    cluster = await LiveCluster.start(temporaryDirectory(), 3, 'txn')
+    cluster = await LiveCluster.start(temporaryDirectory(), 3, 'txn', STABLE_LEADER)
     await allFeatures(cluster.nodes)
     asks.push(...cluster.addresses.map(byGrpc))
   })

@@ -5,7 +5,13 @@ import { pipeline } from 'node:stream'
 import { after, afterEach, before, describe, it } from 'node:test'
 import { BalsaClient } from '../../../src/client/client.ts'
 import { splitAddress } from '../../../src/rpc/dialed-connection.ts'
-import { LiveCluster, type LiveNode, peersOf, startMember } from '../../support/live-cluster.ts'
+import {
+  LiveCluster,
+  type LiveNode,
+  peersOf,
+  startMember,
+  STABLE_LEADER,
+} from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { fakeWorld } from '../support/fake-context.ts'
@@ -30,14 +36,14 @@ describe("a tunnel to a follower, whose cluster advertises another cluster's add
   }
 
   before(async () => {
-    local = await LiveCluster.start(temporaryDirectory(), 2, 'balsa')
+    local = await LiveCluster.start(temporaryDirectory(), 2, 'balsa', STABLE_LEADER)
     taps = await Promise.all(local.addresses.map(tap))
     const peers = await peersOf(2)
     remote = await Promise.all(
       taps.map((server, i) =>
         startMember(
           { id: `n${i + 1}`, dir: temporaryDirectory(), peers, clusterName: 'balsa' },
-          { advertise: `127.0.0.1:${(server.address() as AddressInfo).port}` },
+          { ...STABLE_LEADER, advertise: `127.0.0.1:${(server.address() as AddressInfo).port}` },
         ),
       ),
     )

@@ -5,7 +5,7 @@ import { candidatesFor } from '../../../src/cli/completion/candidates.ts'
 import { COMMANDS } from '../../../src/cli/program.ts'
 import { InspectionClient } from '../../../src/client/admin/inspection.ts'
 import { callConsole } from '../../support/console.ts'
-import { allFeatures, LiveCluster } from '../../support/live-cluster.ts'
+import { allFeatures, LiveCluster, STABLE_LEADER } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa, realWorld } from '../support/balsa.ts'
 
@@ -85,7 +85,7 @@ describe('balsa job', () => {
 
 describe('a list of jobs under a quota', () => {
   it('says that it is incomplete, on any node, under a rate limit, and to those who may read the jobs', async () => {
-    await using cluster = await LiveCluster.start(temporaryDirectory(), 3, 'job-quota')
+    await using cluster = await LiveCluster.start(temporaryDirectory(), 3, 'job-quota', STABLE_LEADER)
     await allFeatures(cluster.nodes)
     const { client } = cluster
     const { nodes } = await client.status()
