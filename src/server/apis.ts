@@ -58,9 +58,10 @@ import type { TokenSigner } from '../requests/tokens/signer.ts'
 import { fenceAtLeader } from '../requests/outcome-tracker.ts'
 import type { BodyPool } from '../api/etcd/json/body-writer.ts'
 import { bufferBytes } from '../config/memory-buffers.ts'
+import type { ProcessUsage } from '../telemetry/activity.ts'
 
 /** The host dependencies of the APIs. */
-export interface ApiEnvironment {
+export interface ApiEnvironment extends ProcessUsage {
   readonly clock: Clock
   readonly logger: Logger
   readonly scheduler: Scheduler
@@ -323,6 +324,7 @@ function descriptionOf(
     members: loaded.members,
     buildCommit: env.buildCommit,
     pid: process.pid,
+    usage: env,
     clientAddress: env.clientAddress,
     peerAddress: config.peerAdvertise,
     archive: () => status().archive,

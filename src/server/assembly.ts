@@ -38,8 +38,6 @@ export interface Environment
     Pick<FeatureDeps, 'archiveIo' | 'openSource'> {
   /** For the timers that must keep the process alive. Default: `clock`. */
   readonly mainClock?: Clock
-  /** The CPU time that the process has used, in milliseconds. */
-  readonly cpuMs: () => number
   /** The total that the process has sent over the network. */
   readonly sentBytes: () => number
   /** Opens streams to other nodes for Raft, and channels for forwarded calls. */

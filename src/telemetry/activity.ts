@@ -17,6 +17,14 @@ const READ_METHODS: ReadonlySet<MethodName> = new Set([
   'Times',
 ])
 
+/** The resources that a node's process uses. */
+export interface ProcessUsage {
+  /** The CPU time so far, in milliseconds. */
+  readonly cpuMs: () => number
+  /** The resident set size. It may throw. */
+  readonly residentBytes: () => number
+}
+
 /** A node's counters at one point in time. */
 interface Totals {
   readonly at: number
@@ -36,14 +44,16 @@ export class ActivityRecorder {
   readonly #meter: RequestMeter
   readonly #syncs: DurationHistogram
   readonly #clock: Clock
+  readonly #usage: ProcessUsage
   readonly #totals: Totals[]
   readonly #samples: (Omit<NodeActivity, 'ageMs'> & { readonly at: number })[] = []
   #timer: Timer
 
-  constructor(meter: RequestMeter, syncs: DurationHistogram, clock: Clock) {
+  constructor(meter: RequestMeter, syncs: DurationHistogram, clock: Clock, usage: ProcessUsage) {
     this.#meter = meter
     this.#syncs = syncs
     this.#clock = clock
+    this.#usage = usage
     this.#totals = [this.#read()]
     this.#timer = clock.after(SAMPLE_MS, () => this.#sample())
   }
@@ -93,13 +103,12 @@ export class ActivityRecorder {
     }
     for (const { notExecuted, unknown } of this.#meter.failures.values())
       counts.failures += notExecuted + unknown
-    const { user, system } = process.cpuUsage()
-    return { at: this.#clock.now(), ...counts, cpuMs: (user + system) / 1000, requests, syncs }
+    return { at: this.#clock.now(), ...counts, cpuMs: this.#usage.cpuMs(), requests, syncs }
   }
 
   #memoryBytes(): number {
     try {
-      return process.memoryUsage.rss()
+      return this.#usage.residentBytes()
     } catch {
       // On Linux this reads a file, and the process may be out of file descriptors.
       return this.#samples.at(-1)?.memoryBytes ?? 0

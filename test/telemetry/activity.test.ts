@@ -10,15 +10,24 @@ function recording() {
   const clock = new ManualClock()
   const meter = new RequestMeter()
   const syncs = new DurationHistogram()
-  const recorder = new ActivityRecorder(meter, syncs, clock)
+  const usage = { cpuMs: () => clock.now() / 4, residentBytes: () => 1000 }
+  const recorder = new ActivityRecorder(meter, syncs, clock, usage)
   const after = (seconds: number) => {
     for (let i = 0; i < seconds; i++) clock.pass(1000)
     return recorder.recent(0)[0]!
   }
-  return { clock, meter, syncs, recorder, after }
+  return { clock, meter, syncs, recorder, usage, after }
 }
 
 describe("a node's activity", () => {
+  it('has the CPU and memory use of its process, and keeps the last size if that cannot be read', () => {
+    const { usage, after } = recording()
+    const { millicores, memoryBytes } = after(1)
+    assert.deepEqual([millicores, memoryBytes], [250, 1000])
+    usage.residentBytes = () => assert.fail('EMFILE')
+    assert.equal(after(1).memoryBytes, 1000)
+  })
+
   it('has the per-second increase of the metric counters', () => {
     const { meter, after } = recording()
     for (const method of ['Get', 'Range', 'Put', 'Delete', 'Transaction'] as const) meter.count(method)

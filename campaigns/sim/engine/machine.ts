@@ -43,6 +43,7 @@ export function environmentOf(
     version: 'simulated',
     machineTime: () => clock.now(),
     cpuMs: () => 0,
+    residentBytes: () => 0,
     sentBytes: () => network.uplink(process.name).totalBytes,
     clientAddress: clientAddress(config.id),
     accounts: new ClientAccounts(clock),

@@ -11,7 +11,7 @@ import {
   type TransferLeadershipResponse,
 } from '../../wire/admin/cluster.ts'
 import { transferMethod } from '../../wire/services.ts'
-import { ActivityRecorder } from '../../telemetry/activity.ts'
+import { ActivityRecorder, type ProcessUsage } from '../../telemetry/activity.ts'
 import type { RequestMeter } from '../../requests/request-meter.ts'
 import type { Method } from '../../requests/request.ts'
 import type { NodeConfig } from '../../config/config.ts'
@@ -34,6 +34,7 @@ export interface NodeDescription {
   readonly version: string
   readonly buildCommit?: string | undefined
   readonly pid: number
+  readonly usage: ProcessUsage
   readonly archive: () => StatusResponse['archive']
   readonly follow: () => StatusResponse['follow']
   readonly conditions: () => readonly NodeCondition[]
@@ -62,7 +63,7 @@ export function statusReaders(
   meter: RequestMeter,
   clock: Clock,
 ): Readonly<Record<'exact' | 'quick', ReadStatus>> {
-  const activity = new ActivityRecorder(meter, replica.logWrites.durations, clock)
+  const activity = new ActivityRecorder(meter, replica.logWrites.durations, clock, description.usage)
   void replica.stopped.then(() => activity.stop())
   let staleAt = -Infinity
   const readDisk = (waitMs?: number): Promise<unknown> => {

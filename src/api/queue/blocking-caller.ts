@@ -34,8 +34,9 @@ export class BlockingCaller implements Caller {
     this.#guards = guards
     caller.onCancel?.(() => {
       this.cancelled = true
-      if (caller.disconnected === true)
-        this.graceMs = Math.min(GRACE_PERIOD_MS, (caller.deadline ?? Infinity) - Date.now())
+      const { deadline, disconnected } = caller
+      if (disconnected === true)
+        this.graceMs = Math.min(GRACE_PERIOD_MS, deadline === undefined ? Infinity : deadline - Date.now())
       this.#guard?.cancel()
     })
   }
