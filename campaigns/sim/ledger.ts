@@ -9,7 +9,13 @@ import { type StepResponse, stepResultsOf } from '../../src/wire/keys/transactio
 import { LeasedKeys } from './leased-keys.ts'
 import type { LedgerChange, LedgerPosition, Version, StoredChange } from './ledger-types.ts'
 import { PromisedWrites } from './promised-writes.ts'
-import type { ClientResponse, ClientRequest, ObservedEntry } from './workload/operation.ts'
+import {
+  type ClientResponse,
+  type ClientRequest,
+  type ObservedEntry,
+  conditionsOf,
+  type KeyCondition,
+} from './workload/operation.ts'
 
 /** Represents the fast writes that a new leader recovered. They share one revision. */
 const RECOVERED = 'recovered'
@@ -346,10 +352,11 @@ export class Ledger {
       if (problem !== undefined) return `wrong previous value: ${problem}`
     }
     if (request.type !== 'cas' && request.type !== 'transaction') return undefined
-    const before = this.#versionAt(request.key, revision - 1)
-    return this.#holds(request, before)
-      ? undefined
-      : `the condition did not hold: the value was ${before?.value}`
+    const failed = conditionsOf(request).find((condition) => !this.#holds(condition, revision - 1))
+    return (
+      failed &&
+      `a condition did not hold: ${failed.key} was ${this.#versionAt(failed.key, revision - 1)?.value}`
+    )
   }
 
   /** The keys with a prefix that were deleted at a revision, in order. */
@@ -397,7 +404,8 @@ export class Ledger {
         return differs(request.key, undefined)
       case 'transaction':
       case 'cas':
-        if (this.#holds(request, this.#versionAt(request.key, revision))) return 'the condition held'
+        if (conditionsOf(request).every((condition) => this.#holds(condition, revision)))
+          return 'the condition held'
         return differs(request.key, current)
       default:
         return undefined
@@ -415,10 +423,8 @@ export class Ledger {
     return same ? undefined : `at revision ${revision} ${key} is ${version?.value}`
   }
 
-  #holds(
-    { expected }: Extract<ClientRequest, { type: 'cas' | 'transaction' }>,
-    version: Version | undefined,
-  ): boolean {
+  #holds({ expected, key }: KeyCondition, revision: number): boolean {
+    const version = this.#versionAt(key, revision)
     if ('absent' in expected) return version?.value === undefined
     if (version?.value === undefined) return false
     return 'value' in expected ? version.value === expected.value : version.revision === expected.modRevision

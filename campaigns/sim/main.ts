@@ -13,8 +13,12 @@
 //
 // Two kinds of client share the same keys and history. Library clients follow the leader, and half of their writes are
 // fast writes. Unary clients stay on one node and have no session, so followers and learners serve their reads and
-// forward their writes. Some runs start with nodes of an older release, which forces the fallback to unary calls. The
-// summary's `requests` line counts each path. Passwords and gRPC deadlines are not simulated.
+// forward their writes. The summary's `requests` line counts each path. Passwords and gRPC deadlines are not simulated.
+//
+// Some runs start with nodes of an older release, usually the previous one; see releases.ts.
+//
+// checks.ts names the checks that not every run reaches, and the excuses that skip one or pardon a wrong outcome. The
+// summary says in how many seeds each check ran and was excused.
 //
 // ---- The swarm (the default) ----
 //
@@ -59,7 +63,7 @@
 // Clusters at three sites run under the same faults, with an archive target that is sometimes unreachable, slow or
 // loses acknowledgments. Applications write keys, leases, locks, users and roles. An operator (recovery/operator.ts)
 // adds standbys, promotes them, fails back, restores backups and archives, forces new clusters, and wipes or rewinds
-// sources. Some seeds start at feature level 6, and in some the source proves no identity, like etcd. `--faults
+// sources. Some seeds start on an older release, and in some the source proves no identity, like etcd. `--faults
 // lagging-successor` aims at one rare case: a member that caught up by snapshot takes over while the target is
 // unreachable.
 //
@@ -97,6 +101,8 @@ import { FEATURES, type Feature } from './swarm/features.ts'
 import { Totals } from './totals.ts'
 import type { TraceLine } from './trace.ts'
 import type { Breach } from './stage.ts'
+import { OLD_RELEASES, type OldReleaseName } from './releases.ts'
+import type { Mode } from './checks.ts'
 
 interface Flags {
   readonly seeds: number
@@ -107,6 +113,7 @@ interface Flags {
   readonly selfRepair?: boolean
   readonly core?: boolean
   readonly features?: Feature[]
+  readonly oldRelease?: OldReleaseName
   readonly nodes?: number[]
   readonly faults?: string[]
   readonly seconds?: number
@@ -115,6 +122,7 @@ interface Flags {
   readonly clockDrift?: number
   readonly lockTakers?: number
   readonly only?: number[]
+  readonly allChecks?: boolean
   readonly replay?: number
   readonly shrink?: number
   readonly trace?: boolean
@@ -198,6 +206,12 @@ const program = new Command('npm run campaign -- sim')
     'cluster sizes to choose from (default: 1,3,5; 1,3,5,7 with --core; 1,3 with --recovery; 3,5 with --self-repair)',
     parseSizes,
   )
+  .addOption(
+    new Option(
+      '--old-release <name>',
+      'the release of old nodes (default: usually the previous one)',
+    ).choices(Object.keys(OLD_RELEASES)),
+  )
   .option('--faults <names>', 'faults to choose from, or `none` (default: all)', parseNames)
   .option('--jobs <count>', 'number of parallel processes', parseInteger, defaultJobs())
   .option('--seconds <seconds>', 'how long to inject faults in each run', parsePositive)
@@ -210,6 +224,7 @@ const program = new Command('npm run campaign -- sim')
     parsePositive,
   )
   .option('--only <numbers>', 'inject only the planned faults with these numbers', parseIntegers)
+  .option('--all-checks', 'fail if a check of this simulation runs in none of the seeds')
   .option('--replay <seed>', 'replay a single seed exactly', parseInteger)
   .option('--trace', 'with --replay: print every event')
   .option('--mermaid <file>', 'with --replay: write a sequence diagram')
@@ -221,7 +236,14 @@ const program = new Command('npm run campaign -- sim')
 program.options.find(({ long }) => long === '--window')!.argParser(parseWindow)
 
 const flags = program.parse().opts<Flags>()
-const swarm = !(flags.core ?? flags.recovery ?? flags.selfRepair)
+const mode: Mode = flags.core
+  ? 'core'
+  : flags.recovery
+    ? 'recovery'
+    : flags.selfRepair
+      ? 'self-repair'
+      : 'swarm'
+const swarm = mode === 'swarm'
 const defaults = defaultsOf({ ...flags, swarm })
 const known = [...defaults.faults, ...(flags.recovery ? [LAGGING_SUCCESSOR.name] : [])]
 const unknown = flags.faults?.find((name) => !known.includes(name))
@@ -232,6 +254,7 @@ const options: PlanOptions = {
   selfRepair: flags.selfRepair,
   swarm,
   features: flags.features,
+  oldRelease: flags.oldRelease,
   nodes: flags.nodes ?? defaults.nodes,
   faults: flags.faults ?? defaults.faults,
   troubleMs: flags.seconds === undefined ? undefined : flags.seconds * 1000,
@@ -281,8 +304,10 @@ async function runMany(): Promise<void> {
   console.log(summary(totals, elapsed()))
   // Repeat the failures at the end, where they are easy to find after a long run.
   for (const [failing, rule] of failures) console.log(`${rule}: ${replayCommand(failing, options)}`)
+  const unused = flags.allChecks ? totals.unusedChecks(mode) : []
+  for (const check of unused) console.log(`failed: the check "${check}" ran in no seed`)
   console.log(lastLine(totals))
-  process.exitCode = totals.violations > 0 ? 1 : 0
+  process.exitCode = totals.violations + unused.length > 0 ? 1 : 0
 }
 
 async function replay(seed: number): Promise<void> {
@@ -303,7 +328,7 @@ async function replay(seed: number): Promise<void> {
   const totals = new Totals()
   totals.add(result)
   console.log(summary(totals, result.realMs))
-  if (result.swarm) console.log(`features: ${result.swarm.features.join(', ') || 'none'}`)
+  if (result.features) console.log(`features: ${result.features.join(', ') || 'none'}`)
   console.log(`trace hash: ${result.traceHash}`)
   if (result.breach !== undefined) printViolation(seed, result.breach, options)
   console.log(lastLine(totals))
@@ -339,6 +364,7 @@ function flagsOf(failing: PlanOptions): string {
   const parts = failing.recovery ? [' --recovery'] : failing.selfRepair ? [' --self-repair'] : []
   if (flags.core) parts.push(' --core')
   if (failing.features) parts.push(` --features ${failing.features.join(',') || 'none'}`)
+  if (failing.oldRelease) parts.push(` --old-release ${failing.oldRelease}`)
   if (String(nodes) !== String(defaults.nodes)) parts.push(` --nodes ${nodes.join(',')}`)
   if (String(faults) !== String(defaults.faults)) parts.push(` --faults ${faults.join(',') || 'none'}`)
   if (troubleMs !== undefined) parts.push(` --seconds ${troubleMs / 1000}`)

@@ -5,28 +5,20 @@ import {
   DiskFullError,
   OlderCopyError,
 } from '../../src/common/errors.ts'
-import { decodeFeatureLevel, Level, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
+import { decodeFeatureLevel, Level } from '../../src/kv/feature-level.ts'
 import type { ApplyResult, StateMachine } from '../../src/kv/types.ts'
 import type { CallerIdentity } from '../../src/kv/access/identity.ts'
-import { membersOf } from '../../src/raft/configuration.ts'
 import { EntryKind, type LogEntry, type NodeId } from '../../src/raft/types.ts'
 import { resolveConfig, type NodeConfig } from '../../src/config/config.ts'
 import type { Store } from '../../src/replica/store.ts'
 import { loadReplica, type LoadedReplica } from '../../src/replica/loading.ts'
 import type { Replica } from '../../src/replica/replica.ts'
 import { IDENTITY_FILE } from '../../src/storage/identity.ts'
-import {
-  FEATURES,
-  FORWARD_FEATURE,
-  LIFECYCLE_FEATURE,
-  READ_INDEX_FEATURE,
-  TRANSFER_FEATURE,
-} from '../../src/transport/hello.ts'
+import { FORWARD_FEATURE, READ_INDEX_FEATURE, WRITE_TAG_FEATURE } from '../../src/transport/hello.ts'
 import { Joiner } from '../../src/server/joiner.ts'
 import type { Request } from '../../src/requests/request.ts'
 import { decodeSessionChange } from '../../src/wire/log/command.ts'
 import { decodeExpiry } from '../../src/wire/log/expiry.ts'
-import { configurationIn } from '../../src/wire/log/configuration.ts'
 import { fenceMethod, forwardMethod, exchangeMethod, taggedPath } from '../../src/wire/services.ts'
 import { clientAddress, peerAddress } from './engine/addresses.ts'
 import type { Events } from './engine/events.ts'
@@ -59,15 +51,11 @@ import type { ClientAccount, ClientAccounts } from '../../src/rpc/client-account
 import type { NodeCondition } from '../../src/replica/health/conditions.ts'
 import { status } from '../../src/rpc/status.ts'
 import type { TimeModel } from './time-model.ts'
+import { CURRENT_RELEASE, type Release } from './releases.ts'
 
 export { SILENT }
 
 const MiB = 1024 * 1024
-
-const OLD_FEATURES = [TRANSFER_FEATURE]
-
-/** Those of 0.3.0, which accepts a stream of writes, but not with tags. */
-const UNTAGGED_FEATURES = [TRANSFER_FEATURE, READ_INDEX_FEATURE, FORWARD_FEATURE, LIFECYCLE_FEATURE]
 
 const SLOW_TURN_MS = 8
 
@@ -97,8 +85,6 @@ export interface NodeHost {
 /** How a node is installed. */
 export interface NodeSetup {
   readonly clusterName: string
-  /** The highest feature level that it supports before its upgrade, if the plan includes one. */
-  readonly oldLevel: number
   /** Replaces authentication, except for bearer tokens. */
   readonly userOf: (caller: Caller) => CallerIdentity
   /** Connects a process to the issuers of tokens. Required if the cluster has one whose keys are fetched. */
@@ -109,7 +95,6 @@ export interface NodeSetup {
 
 export const DEFAULT_SETUP: NodeSetup = Object.freeze({
   clusterName: 'simulated',
-  oldLevel: Level.First,
   userOf: () => undefined,
 })
 
@@ -165,8 +150,7 @@ export class SimulatedNode {
   protected mayBeRetired = false
   /** The error that ended its last process. */
   stopReason: Error | undefined
-  /** The highest feature level that its release supports. */
-  #supportedLevel: number
+  #oldestRelease: Release
   /** True while it runs the newest release, but with --max-feature-level at the level of its old one. */
   #isHeld = false
   #wasRolledBack = false
@@ -175,7 +159,7 @@ export class SimulatedNode {
   constructor(
     world: NodeHost,
     id: NodeId,
-    { clusterName, oldLevel, userOf, issuerIoOf, isHidden = false } = DEFAULT_SETUP,
+    { clusterName, userOf, issuerIoOf, isHidden = false } = DEFAULT_SETUP,
   ) {
     const { plan, events, trace } = world
     this.id = id
@@ -184,7 +168,7 @@ export class SimulatedNode {
     this.#userOf = userOf
     this.#issuerIoOf = issuerIoOf
     this.#isHidden = isHidden
-    this.#supportedLevel = plan.upgrades.has(id) ? oldLevel : NEWEST_LEVEL
+    this.#oldestRelease = plan.upgrades.has(id) ? plan.oldRelease : CURRENT_RELEASE
     this.#rng = Rng.of(plan.seed, `node ${id}`)
     this.#idRng = Rng.of(plan.seed, `names ${id}`)
     this.#clockRate = this.#normalClockRate = clockRateOf(plan, id)
@@ -298,22 +282,27 @@ export class SimulatedNode {
     return true
   }
 
-  /** True if it does not support the newest feature level, because of its release or because it holds the level. */
+  /** True until its upgrade is final: it runs an old release, or holds the level of one. */
   get isOld(): boolean {
-    return this.#supportedLevel < NEWEST_LEVEL
+    return this.#oldestRelease !== CURRENT_RELEASE
+  }
+
+  /** The release that it runs or may be rolled back to. */
+  get oldestRelease(): Release {
+    return this.#oldestRelease
   }
 
   /** Switches the node to the newest release. */
   upgrade(): void {
     if (!this.isOld) return
     this.#world.trace.note(this.id, () => 'is upgraded')
-    this.#supportedLevel = NEWEST_LEVEL
+    this.#oldestRelease = CURRENT_RELEASE
     this.#restart(false)
   }
 
-  /** Upgrades it with the feature level held. Returns the rollback, or undefined if there is no level to hold. */
+  /** Upgrades it with the feature level held. Returns the rollback, or undefined if it runs no old release. */
   upgradeHeld(): (() => void) | undefined {
-    if (!this.#runsOldRelease || this.#supportedLevel === Level.First) return undefined
+    if (this.#release === CURRENT_RELEASE) return undefined
     this.#world.trace.note(this.id, () => 'is upgraded with the feature level held')
     this.#restart(true)
     return () => {
@@ -327,19 +316,13 @@ export class SimulatedNode {
 
   #restart(isHeld: boolean): void {
     this.#isHeld = isHeld
-    this.configure({ maxFeatureLevel: isHeld ? this.#supportedLevel : 0 })
+    this.configure({ maxFeatureLevel: isHeld ? this.#oldestRelease.level : 0 })
     if (this.crash(false)) this.start()
   }
 
-  get #runsOldRelease(): boolean {
-    return this.isOld && !this.#isHeld
-  }
-
-  get #features(): readonly string[] {
-    if (!this.#runsOldRelease) return FEATURES
-    const isRecent =
-      this.#supportedLevel > Level.First && this.#world.plan.swarm?.features.has('sessionless-writes')
-    return isRecent ? UNTAGGED_FEATURES : OLD_FEATURES
+  /** The release that it runs. */
+  get #release(): Release {
+    return this.#isHeld ? CURRENT_RELEASE : this.#oldestRelease
   }
 
   /** Crashes the node after this many I/O steps. */
@@ -503,10 +486,11 @@ export class SimulatedNode {
     if (!this.onOlderCopy) this.#world.observer?.started(this.id, replica, loaded)
     const { network } = this.#world
     const [forClients, forPeers] = [clientPortOf(node), peerPortOf(node, loaded)]
-    for (const path of this.#runsOldRelease ? forPeers.keys() : [])
+    const { features } = this.#release
+    for (const path of features.includes(WRITE_TAG_FEATURE) ? [] : forPeers.keys())
       if (path === fenceMethod.path || path.endsWith(taggedPath('')))
         forPeers.set(path, (stream) => stream.end())
-    if (!this.#features.includes(FORWARD_FEATURE))
+    if (!features.includes(FORWARD_FEATURE))
       forPeers.set(forwardMethod.path, (stream) => this.#refuseForward(stream))
     const exchange = forClients.get(exchangeMethod.path)!
     forClients.set(exchangeMethod.path, (client) => {
@@ -529,7 +513,7 @@ export class SimulatedNode {
     void joiner
       ?.join({
         ...addresses,
-        featureLevel: this.#supportedLevel,
+        featureLevel: this.#oldestRelease.level,
         standing: () => replica.standing(),
         learnMembers: (members) => replica.learnMembers(members),
         onPromotable: (listener) => replica.events.promotable.observe(listener),
@@ -597,7 +581,7 @@ export class SimulatedNode {
         issuerIo: this.#issuerIoOf?.(process),
         seed: this.#rng.below(2 ** 32),
         randomBytes: (count) => this.#idRng.bytes(count),
-        featureLevel: this.#isHeld ? NEWEST_LEVEL : this.#supportedLevel,
+        featureLevel: this.#release.level,
         instruments: this.#instrumentsOf(process),
       },
     )
@@ -621,7 +605,7 @@ export class SimulatedNode {
   #instrumentsOf(process: Process): Instruments {
     const { id, requests } = this
     const [world, userOf] = [this.#world, this.#userOf]
-    const features = this.#features
+    const { features } = this.#release
     const served = (request: Request): void => world.served?.(this, request)
     const refused = (error: ErrorDetail): void => void (process.alive && world.refused?.(this, error))
     if (world.plan.swarm?.features.has('rate-limits'))
@@ -685,11 +669,11 @@ export class SimulatedNode {
 
   /** An older release would have to stop at an entry that it does not support. */
   #expectSupported(entry: LogEntry): void {
-    const needed = levelOf(entry, this.id)
-    if (needed > this.#supportedLevel)
+    const needed = levelOf(entry)
+    if (needed > this.#oldestRelease.level)
       this.#world.broken(
         'feature levels',
-        `${this.id} supports level ${this.#supportedLevel}, but entry ${entry.index} requires ${needed}`,
+        `${this.id} supports level ${this.#oldestRelease.level}, but entry ${entry.index} requires ${needed}`,
       )
   }
 
@@ -721,6 +705,11 @@ export class SimulatedNode {
     this.#world.network.died(process, power)
     this.#world.invariants?.stopped(this.id)
   }
+}
+
+/** True while a leader may run a release that cannot tell what became of a forwarded write. */
+export function mayLackWriteTags(nodes: readonly SimulatedNode[]): boolean {
+  return nodes.some(({ oldestRelease }) => !oldestRelease.features.includes(WRITE_TAG_FEATURE))
 }
 
 /** Only a failed or full disk may stop a node. */
@@ -780,13 +769,10 @@ function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): Nod
   })
 }
 
-/**
- * The feature level that `node` needs for an entry. A configuration that removes the node does not have to reach it.
- */
-function levelOf(entry: LogEntry, node: NodeId): number {
+/** The feature level that a node needs for an entry. */
+function levelOf(entry: LogEntry): number {
   if (entry.kind === EntryKind.FeatureLevel) return decodeFeatureLevel(entry.data)
   if (entry.kind === EntryKind.Expiry && decodeExpiry(entry.data).renewed !== undefined) return Level.Identity
   if (entry.kind === EntryKind.Session && decodeSessionChange(entry.data).byLeader) return Level.IdleSessions
-  const placed = configurationIn(entry)
-  return placed !== undefined && membersOf(placed.configuration).includes(node) ? Level.Members : Level.First
+  return Level.First
 }

@@ -9,6 +9,8 @@ import { selfRepairPlanOf } from './self-repair/plan.ts'
 import type { Settings } from './settings.ts'
 import type { Feature } from './swarm/features.ts'
 import type { World } from './world.ts'
+import { drawOldRelease, OLD_RELEASES, type OldReleaseName, type Release } from './releases.ts'
+import { resolveConfig } from '../../src/config/config.ts'
 
 /** Everything that the seed determines before a run starts. */
 export interface Plan extends Settings {
@@ -24,6 +26,8 @@ export interface PlanOptions {
   readonly swarm?: boolean | undefined
   /** With `swarm`: turns on exactly these features. */
   readonly features?: readonly Feature[] | undefined
+  /** The release of the old nodes, in runs that have any. Default: usually the previous one. */
+  readonly oldRelease?: OldReleaseName | undefined
   /** The cluster sizes to choose from. */
   readonly nodes: readonly number[]
   /** The names of the faults to choose from. If empty, no faults are injected. */
@@ -60,6 +64,12 @@ export const DEFAULT_SELF_REPAIR: PlanOptions = Object.freeze({
   nodes: [3, 5],
   faults: SELF_REPAIR_FAULTS.map(({ name }) => name),
 })
+
+type Timeouts = Pick<Settings, 'electionMs' | 'heartbeatMs'>
+
+const { electionMs: defaultElectionMs, heartbeatMs: defaultHeartbeatMs } = resolveConfig({}).config
+
+export const DEFAULT_TIMEOUTS: Timeouts = { electionMs: defaultElectionMs, heartbeatMs: defaultHeartbeatMs }
 
 const SIZE_WEIGHTS: Readonly<Record<number, number>> = Object.freeze({ 1: 4, 3: 60, 5: 28, 7: 8 })
 
@@ -126,7 +136,8 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
     tuning: tuningOf(seed),
     hasLargeValues: isPlain && Rng.of(seed, 'large values').chance(0.2),
     hasGuardedPuts: isPlain && Rng.of(seed, 'guarded puts').chance(0.25),
-    busyShare: isPlain && Rng.of(seed, 'busy').chance(0.2) ? 0.9 : 0,
+    hasSeveralConditions: faults.length > 0 && Rng.of(seed, 'conditions').chance(0.3),
+    busyShare: isPlain ? busyShareOf(seed) : 0,
     summaries: Rng.of(seed, 'summaries').pick([
       undefined,
       { smallStoreBytes: 0, recentBytes: 0, maxFraction: Infinity },
@@ -151,10 +162,25 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
       options.faults.length === 0 || options.selfRepair
         ? new Map()
         : upgradesOf(seed, nodes, options.troubleMs ?? troubleMs),
+    oldRelease: oldReleaseOf(seed, options),
     minResponses: 200,
     priorities: selfRepair?.priorities ?? new Map(),
     selfRepair,
   }
+}
+
+export function busyShareOf(seed: number): number {
+  return Rng.of(seed, 'busy').chance(0.2) ? 0.9 : 0
+}
+
+/** @param minLevel the feature level that the old nodes need for what the run does with them */
+export function oldReleaseOf(seed: number, { oldRelease }: PlanOptions, minLevel = 0): Release {
+  return oldRelease ? OLD_RELEASES[oldRelease] : drawOldRelease(Rng.of(seed, 'old release'), minLevel)
+}
+
+/** Heartbeats and ticks dominate the run time, so only some runs have the timeouts that users have. */
+export function timeoutsOf(seed: number, cheaper: Timeouts): Timeouts {
+  return Rng.of(seed, 'timeouts').chance(0.15) ? DEFAULT_TIMEOUTS : cheaper
 }
 
 function hasLeases({ leaseHolders = 0, lockTakers = 0 }: PlanOptions): boolean {

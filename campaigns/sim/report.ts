@@ -1,5 +1,6 @@
 import { FEATURES } from './swarm/features.ts'
 import type { Totals } from './totals.ts'
+import { CHECK_NAMES, excusesOf } from './checks.ts'
 
 /** A one-line progress report. `elapsedMs` is the time since the start. */
 export function progressLine(totals: Totals, elapsedMs: number): string {
@@ -30,8 +31,9 @@ export function summary(totals: Totals, elapsedMs: number): string {
     section('fast writes', totals.fastWrites),
     section('seeds with', totals.cleaning),
     section('role transitions', totals.transitions),
-    ...sectionsOf(totals.guards).map((line) => `seeds with ${line}`),
+    ...traitLines(totals),
     ...(totals.seeds > 1 && totals.pairs.size > 0 ? pairTable(totals.pairs) : []),
+    ...checkTable(totals),
     `time: ${(elapsedMs / 1000).toFixed(1)} s real, ${(simulatedMs / 1000).toFixed(0)} s simulated: ` +
       `${(simulatedMs / elapsedMs).toFixed(1)}x real time, ` +
       `${(simulatedMs / realMs).toFixed(1)}x per process`,
@@ -53,6 +55,23 @@ function sectionsOf(all: ReadonlyMap<string, number>): string[] {
   return [...subjects].map(([subject, counts]) => section(subject, counts)).sort()
 }
 
+function traitLines({ traits }: Totals): string[] {
+  return sectionsOf(traits).map((line) => `seeds with ${line}`)
+}
+
+/** A seed counts in both columns if an excuse applies to only a part of the check. */
+function checkTable({ checksExcused, checksRun, excuses }: Totals): string[] {
+  const row = (name: string, ran: number | string, excused: number | string): string =>
+    `${name.padEnd(56)}${String(ran).padStart(6)}${String(excused).padStart(9)}`
+  const rows = CHECK_NAMES.filter((check) => checksRun.has(check) || checksExcused.has(check)).flatMap(
+    (check) => [
+      row(`  ${check}`, checksRun.get(check) ?? 0, checksExcused.get(check) ?? 0),
+      ...Object.keys(excusesOf(check)).map((excuse) => row(`      ${excuse}`, '', excuses.get(excuse) ?? 0)),
+    ],
+  )
+  return [row('seeds in which each check', 'ran', 'excused'), ...rows]
+}
+
 /** The lower half of a matrix, whose columns are in the order of its rows. */
 function pairTable(pairs: ReadonlyMap<string, number>): string[] {
   const rows = FEATURES.map((one, i) => {
@@ -64,10 +83,13 @@ function pairTable(pairs: ReadonlyMap<string, number>): string[] {
   return ['seeds with each pair of features (the last column of a row is the feature itself):', ...rows]
 }
 
-function recoverySummary({ faults, recovery, simulatedMs, events }: Totals, elapsedMs: number): string {
+function recoverySummary(totals: Totals, elapsedMs: number): string {
+  const { faults, recovery, simulatedMs, events } = totals
   return [
     section('faults', faults),
     ...sectionsOf(recovery),
+    ...traitLines(totals),
+    ...checkTable(totals),
     `time: ${(elapsedMs / 1000).toFixed(1)} s real, ${(simulatedMs / 1000).toFixed(0)} s simulated, ${events} events`,
   ].join('\n')
 }

@@ -1,10 +1,8 @@
 import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
-import type { NodeId } from '../../src/raft/types.ts'
 import { CHECK_MS } from '../../src/replica/leases/lease-keeper.ts'
-import { HOLD_MS } from '../../src/replica/state/compaction-schedule.ts'
 import { outsidePromises, runMicrotasks } from './engine/microtasks.ts'
 import type { Plan } from './plan.ts'
-import { describeNode, runUntilRepaired } from './self-repair/faults.ts'
+import { reportUnrepaired, runUntilRepaired } from './self-repair/faults.ts'
 import { makeMistake } from './self-repair/mistakes.ts'
 import { abandonSession, isOverResponseBudget } from './swarm/abandoned-session.ts'
 import { expectBlockingJobOnce } from './swarm/blocking-job.ts'
@@ -25,9 +23,14 @@ import { SuspendedClient } from './swarm/suspended-client.ts'
 import { failLeader } from './swarm/interrupted-writes.ts'
 import { ReadBursts } from './workload/read-bursts.ts'
 import { skewWallClocks, writeWithoutRecentStamp } from './swarm/wall-clocks.ts'
+import type { Check } from './checks.ts'
+import { Deadline } from './deadline.ts'
+import { type Coverage, coverageOf } from './coverage.ts'
+import { DEADLINE_SLACK_MS } from './workload/client.ts'
+import { CLIENT_STALL_TIMEOUT_MS } from './engine/network.ts'
 
 /** The result of a run. */
-export interface RunResult {
+export interface RunResult extends Coverage {
   readonly seed: number
   readonly breach: Breach | undefined
   /** A hash of everything that happened. It is identical for every run of the same seed. */
@@ -57,8 +60,8 @@ export interface RunResult {
   readonly history: readonly RecordedOp[]
   /** Recovery simulations only: how often each case was exercised. */
   readonly recovery?: Readonly<Record<string, number>>
-  /** Swarm runs only: the features that were on, and the guards that tripped, such as `refusals: quota`. */
-  readonly swarm?: { readonly features: readonly string[]; readonly guards: readonly string[] } | undefined
+  /** Swarm runs only: the features that were on. */
+  readonly features?: readonly string[] | undefined
 }
 
 /** After the faults end, all nodes must agree on a leader within this many election timeouts, plus `RECOVERY_MS`. */
@@ -84,8 +87,17 @@ const TURN_MS = 1000
  */
 const RESTARTS = Object.freeze({ ttlMs: 4000, termMs: 2000, terms: 8 })
 
-/** The extra time for each check in a swarm run, in which an operator may have to act first, in milliseconds. */
-const REMEDY_MS = 30_000
+/** The time allowed for all steps of `SimulatedTokens.probe`, in milliseconds. */
+const TOKENS_MS = 20_000
+
+/** The time allowed for the leader to close idle sessions, in milliseconds. */
+const IDLE_SESSIONS_MS = 10_000
+
+/** The time allowed for conditions to clear, and for archives and standbys to catch up, in milliseconds. */
+const CONDITIONS_MS = 30_000
+
+/** How long a client may take to notice that its node has lost power, in milliseconds. */
+const KEEPALIVE_MS = 1.5 * CLIENT_STALL_TIMEOUT_MS
 
 /** The interval between two attempts of a probe or an expensive check, in milliseconds. */
 const RETRY_MS = 250
@@ -134,8 +146,10 @@ class Run {
     this.#expectWork()
     this.#expectLocks()
     this.#expectService()
-    if (!bursts.isDone && !this.#within(RECOVERY_MS, () => bursts.isDone))
-      world.broken('liveness', 'a read of a burst never got a response')
+    if (bursts.hasStarted)
+      this.#expect('serving read bursts', RECOVERY_MS, () =>
+        bursts.isDone ? undefined : 'a read got no response',
+      )
     this.#expectCounters()
     this.#expectTunnel()
     this.#expectNoLease()
@@ -172,10 +186,41 @@ class Run {
     return this.#world.until(end, done)
   }
 
-  /** Returns false unless `done` holds within this many milliseconds, plus the time for remedies. */
-  #within(milliseconds: number, done: () => boolean): boolean {
-    const { events, swarm } = this.#world
-    return this.#until(events.now + milliseconds + (swarm === undefined ? 0 : REMEDY_MS), done)
+  /** Waits until `problem` returns undefined, and reports it if the time is up first. */
+  #expect(
+    check: Check,
+    limitMs: number,
+    problem: () => string | undefined,
+    wait: 'wait' | 'waitForLeases' = 'wait',
+  ): boolean {
+    const world = this.#world
+    const deadline = new Deadline(world, limitMs)
+    world.checked(check)
+    if (deadline[wait](() => problem() === undefined)) return true
+    world.broken(check, `${String(deadline)}, ${problem()}`)
+    return false
+  }
+
+  /** Like `#expect`, for a condition that is too expensive to check after every event. */
+  #poll(
+    check: Check,
+    limitMs: number,
+    findProblem: () => Promise<string | undefined> | string | undefined,
+  ): void {
+    const world = this.#world
+    const deadline = new Deadline(world, limitMs)
+    world.checked(check)
+    while (world.breach === undefined) {
+      let found: { problem: string | undefined } | undefined
+      Promise.resolve(findProblem())
+        .then((problem) => (found = { problem }))
+        .catch((error: unknown) => world.threw(error))
+      runMicrotasks()
+      if (!this.#until(Infinity, () => found !== undefined)) return
+      if (found!.problem === undefined) return void deadline.met()
+      if (deadline.hasPassed) world.broken(check, `${String(deadline)}, ${found!.problem}`)
+      this.#until(world.events.now + 4 * RETRY_MS)
+    }
   }
 
   /** Ends all faults. From here on, the cluster must be available. */
@@ -197,18 +242,19 @@ class Run {
     const { leaders, shadows } = world.invariants
     const hasVoted = [...shadows.values()].some(({ durableTerm }) => durableTerm > 0)
     const isUnfounded = leaders.size === 0 && hasVoted && world.lostDisks.size > 0
-    const isLost = !isDone && (world.plan.selfRepair!.isReckless || isUnfounded) && world.leader === undefined
-    world.countRequest(isLost ? 'runs that lost the majority' : 'runs that repaired themselves')
-    if (!isDone && !isLost)
-      world.broken('self-repair', `${broken.map(describeNode).join(' and ')} did not become a voter again`)
+    const isLost =
+      !isDone &&
+      world.leader === undefined &&
+      (world.excuse('the majority is lost', world.plan.selfRepair!.isReckless) ||
+        world.excuse('founders lost their disks in the first election', isUnfounded))
+    world.checked('regaining votes')
+    if (!isDone && !isLost) reportUnrepaired(world, broken)
     return isDone
   }
 
   #expectLeader(): void {
     const { plan } = this.#world
-    const limit = ELECTIONS * plan.electionMs + RECOVERY_MS
-    const found = this.#within(limit, () => this.#agreedLeader() !== undefined)
-    if (!found) this.#world.broken('liveness', `no leader within ${limit} ms after the faults ended`)
+    this.#expect('election', ELECTIONS * plan.electionMs + RECOVERY_MS, () => this.#leaderProblem())
   }
 
   /** The checks that follow need room for their writes. */
@@ -218,26 +264,34 @@ class Run {
     if (quotas === undefined) return
     // The last change before the faults ended may still be in progress.
     this.#until(events.now + 2 * WRITE_MS)
-    if (!this.#within(2 * RECOVERY_MS, () => quotas.count === 0))
-      this.#world.broken('liveness', 'a quota could not be removed after the faults ended')
+    this.#expect('quota removal', 2 * RECOVERY_MS, () =>
+      unless(quotas.count === 0, 'a quota was not removed'),
+    )
   }
 
-  /** The leader that all nodes follow, if there is one. */
-  #agreedLeader(): NodeId | undefined {
+  /** Undefined if all nodes follow one leader. */
+  #leaderProblem(): string | undefined {
     const { leader, invariants } = this.#world
-    if (leader === undefined) return undefined
-    for (const node of invariants.shadows.values()) {
-      if (!node.up || node.leader !== leader) return undefined
-    }
-    return leader
+    if (leader === undefined) return 'no leader was elected'
+    for (const node of invariants.shadows.values())
+      if (!node.up || node.leader !== leader) return `${node.id} did not follow the leader, ${leader}`
+    return undefined
   }
 
+  /** Clients report an operation that ends late, and this one that does not end. A scan has a deadline for each page. */
   #endClients(): void {
-    const clients = [...this.#world.clients, ...this.#world.unaryClients]
+    const world = this.#world
+    const clients = [...world.clients, ...world.unaryClients]
+    const limitMs = world.plan.timeoutMs + DEADLINE_SLACK_MS
     for (const client of clients) client.end()
-    // A scan has a deadline for each page. A client reports an operation that ends late.
-    if (!this.#within(this.#world.plan.timeoutMs + 2000, () => clients.every(({ idle }) => idle)))
-      this.#world.broken('operations end', 'an operation is still in progress after its deadline')
+    world.checked('ending operations')
+    const countEntries = (): number =>
+      world.clients.reduce((sum, { scannedEntries }) => sum + scannedEntries, 0)
+    for (let before = -1; before < countEntries();) {
+      before = countEntries()
+      if (this.#until(world.events.now + limitMs, () => clients.every(({ idle }) => idle))) return
+    }
+    world.broken('ending operations', `an operation made no progress for ${limitMs} ms`)
   }
 
   /** The workload completes enough operations, and none is left hanging. */
@@ -248,7 +302,12 @@ class Run {
     }
     this.#endClients()
     if (swarm === undefined) return
-    this.#within(plan.timeoutMs, () => swarm.bulkWriter?.isDone !== false && swarm.counters?.isDone !== false)
+    this.#expect('ending operations', plan.timeoutMs + RECOVERY_MS, () =>
+      unless(
+        swarm.bulkWriter?.isDone !== false && swarm.counters?.isDone !== false,
+        'a bulk write or an update did not end',
+      ),
+    )
     swarm.operator.mayDeleteKeys = true
   }
 
@@ -257,17 +316,21 @@ class Run {
     const counters = this.#world.swarm?.counters
     if (counters === undefined) return
     counters.probe()
-    // As for a put, history that a client was paging through may be what fills the memory.
-    if (this.#within(RECOVERY_MS + HOLD_MS, () => counters.unserved.size === 0)) return
-    const [[kind, reason] = []] = counters.unserved
-    this.#world.broken('liveness', `no ${kind} succeeded after the faults ended: ${reason}`)
+    this.#expect('serving counters', RECOVERY_MS, () => {
+      const [[kind, reason] = []] = counters.unserved
+      return kind && `no ${kind} succeeded: ${reason}`
+    })
   }
 
   /** A client keeps working through its tunnel, although strangers respond at all other addresses. */
   #expectTunnel(): void {
     const tunnel = this.#world.swarm?.tunnel
-    if (tunnel !== undefined && !this.#within(RECOVERY_MS + HOLD_MS, () => tunnel.problem === undefined))
-      this.#world.broken('liveness', `no put through a tunnel succeeded after the faults: ${tunnel.problem}`)
+    if (tunnel === undefined) return
+    this.#expect(
+      'serving a tunnel',
+      RECOVERY_MS,
+      () => tunnel.problem && `no put succeeded: ${tunnel.problem}`,
+    )
   }
 
   /** Every client can write. */
@@ -287,12 +350,10 @@ class Run {
       void probe()
     }
     runMicrotasks()
-    // History that a client was paging through may be what fills the memory.
-    const heldMs = this.#world.plan.swarm?.features.has('low-memory') ? HOLD_MS : 0
-    if (!this.#within(RECOVERY_MS + heldMs, () => unserved.size === 0)) {
+    this.#expect('serving puts', RECOVERY_MS, () => {
       const [[client, reason] = []] = unserved
-      this.#world.broken('liveness', `no put by ${client?.name} succeeded after the faults ended: ${reason}`)
-    }
+      return client && `no put by ${client.name} succeeded: ${reason}`
+    })
   }
 
   /**
@@ -302,11 +363,12 @@ class Run {
   #expectLocks(): void {
     const { takers } = this.#world
     const limit = Math.max(this.#leaseLimitMs, SILENCE_MS) + takers.length * TURN_MS
-    if (!this.#within(limit, () => takers.every(({ isServed }) => isServed)))
-      this.#world.broken(
-        'locks',
-        `a client is still waiting for a lock, a job or a mirror ${Math.round(limit)} ms after the faults ended`,
-      )
+    if (takers.length === 0) return
+    const problem = (): string | undefined => {
+      const waiting = takers.find(({ isServed }) => !isServed)
+      return waiting && `${waiting.name} did not get its locks, jobs and mirrors`
+    }
+    this.#expect('granting locks', limit, problem, 'waitForLeases')
   }
 
   /** The time until an abandoned lease has expired: its TTL, up to half a second of delay, and one write. */
@@ -318,28 +380,29 @@ class Run {
     const { holders, takers, ledger } = this.#world
     for (const each of [...holders, ...takers]) each.end()
     runMicrotasks()
-    if (!this.#within(this.#leaseLimitMs, () => ledger.leased.size === 0))
-      this.#world.broken('leases', `${ledger.leased.size} keys outlived their leases`)
+    this.#expect(
+      'ending leases',
+      this.#leaseLimitMs,
+      () => unless(ledger.leased.size === 0, 'a key did not expire'),
+      'waitForLeases',
+    )
   }
 
   /** A long lease expires even if no leader lasts as long as its TTL. */
   #expectExpiryDespiteElections(): void {
     const world = this.#world
-    const { events, holders, ledger, nodes } = world
-    // In a swarm run, a guard may refuse the key.
-    if (holders.length === 0 || world.swarm !== undefined || world.breach !== undefined) return
-    if (world.plan.limits.longLeaseMs > RESTARTS.ttlMs) return
-    const isNewest = (): boolean => nodes.every((node) => node.replica?.view().featureLevel === NEWEST_LEVEL)
-    this.#within(RECOVERY_MS, isNewest)
-    let outcome: string | undefined
+    const { events, holders, ledger } = world
+    if (holders.length === 0 || world.plan.limits.longLeaseMs > RESTARTS.ttlMs || world.breach !== undefined)
+      return
+    if (world.excuse('a guard may refuse the key', world.swarm !== undefined)) return
+    this.#expectNewestLevel()
+    let problem: string | undefined = 'a put got no response'
     holders[0]!.putLast(RESTARTS.ttlMs).then(
-      () => (outcome = 'stored'),
-      (error: unknown) => (outcome = String(error)),
+      () => (problem = undefined),
+      (error: unknown) => (problem = `no put succeeded: ${String(error)}`),
     )
     runMicrotasks()
-    this.#within(RECOVERY_MS, () => outcome !== undefined)
-    if (outcome !== 'stored')
-      return world.broken('liveness', `no put succeeded after the faults ended: ${outcome}`)
+    if (!this.#expect('expiry despite elections', RECOVERY_MS, () => problem)) return
     for (let term = 0; term < RESTARTS.terms; term++) {
       if (this.#until(events.now + RESTARTS.termMs, () => ledger.leased.size === 0)) return
       const leader = world.node(world.leader ?? world.ids[0]!)
@@ -364,11 +427,10 @@ class Run {
     )
     runMicrotasks()
     this.#until(world.events.now + RECOVERY_MS, () => isAbandoned)
-    const deadline = world.events.now + REMEDY_MS
-    while (world.breach === undefined && isOverResponseBudget(world)) {
-      if (world.events.now > deadline) world.broken('liveness', 'the leader does not close idle sessions')
-      this.#until(world.events.now + 4 * RETRY_MS)
-    }
+    if (world.excuse('no session is over the budget', !isOverResponseBudget(world))) return
+    this.#poll('closing idle sessions', IDLE_SESSIONS_MS, () =>
+      unless(!isOverResponseBudget(world), 'the leader did not close an idle session'),
+    )
   }
 
   /** If only the leader fails, the clients of the other nodes see no error. */
@@ -379,16 +441,18 @@ class Run {
     if (writes === undefined || plan.nodes < 3) return
     const rng = Rng.of(plan.seed, 'failovers')
     for (let round = 0; round < 2; round++) {
-      // On a narrow link, the leader that failed last may take seconds to catch up.
-      this.#within(RECOVERY_MS, () => nodes.every(({ replica }) => replica?.isStale !== true))
+      this.#expect('convergence', RECOVERY_MS, () => {
+        const stale = nodes.find(({ replica }) => replica?.isStale)
+        return stale && `${stale.id} did not catch up`
+      })
       this.#expectLeader()
       const leader = world.leaderNode
-      if (leader === undefined || !nodes.every(({ up }) => up)) return
+      if (leader === undefined || world.excuse('a node is down', !nodes.every(({ up }) => up))) return
       failLeader(world, leader, rng)
-      world.countRequest('failovers that no client may notice')
       this.#until(events.now + 4 * plan.electionMs)
-      if (!this.#within(RECOVERY_MS, () => writes.pending === 0))
-        world.broken('operations end', 'a write without a session got no response')
+      this.#expect('unnoticed failovers', KEEPALIVE_MS, () =>
+        unless(writes.pending === 0, 'a write without a session got no response'),
+      )
     }
     this.#expectLeader()
   }
@@ -396,18 +460,21 @@ class Run {
   /** No router has lost a request. A client's own timeout would hide that. */
   #expectResponses(): void {
     const { nodes } = this.#world
-    const stuck = () => nodes.find(({ requests }) => requests.size > 0)
-    if (this.#within(RECOVERY_MS, () => stuck() === undefined)) return
-    const [request] = stuck()?.requests ?? []
-    this.#world.broken('operations end', `${stuck()?.id} never finished a ${request?.method.name} request`)
+    this.#expect('ending operations', RECOVERY_MS, () => {
+      const stuck = nodes.find(({ requests }) => requests.size > 0)
+      const [request] = stuck?.requests ?? []
+      return stuck && `${stuck.id} did not finish a ${request?.method.name} request`
+    })
   }
 
   /** A response that keeps its share of the budget would block large reads forever. */
   #expectUnusedBudgets(): void {
     const { nodes } = this.#world
-    const leaking = () => nodes.find(({ budget }) => budget?.isUnused === false)
-    if (!this.#within(RECOVERY_MS, () => leaking() === undefined))
-      this.#world.broken('operations end', `${leaking()?.id} never released its response budget`)
+    if (nodes.every(({ budget }) => budget === undefined)) return
+    this.#expect('releasing budgets', RECOVERY_MS, () => {
+      const leaking = nodes.find(({ budget }) => budget?.isUnused === false)
+      return leaking && `${leaking.id} did not release its response budget`
+    })
   }
 
   /** Tokens are issued, accepted, revoked and replaced on every node. */
@@ -418,29 +485,15 @@ class Run {
     world.swarm!.operator.freesAllDisks = true
     tokens.probe().catch((error: unknown) => world.threw(error))
     runMicrotasks()
-    // Its writes may need remedies for low memory, as in `#expectService`, and more than once.
-    if (!this.#within(2 * REMEDY_MS + HOLD_MS, () => tokens.isDone))
-      world.broken('liveness', `after the faults, ${tokens.problem}`)
+    this.#expect('serving tokens', TOKENS_MS, () => (tokens.isDone ? undefined : tokens.problem))
   }
 
   /** After the remaining remedies, the archive and the standby reach the present, and every condition clears. */
   #expectRecovery(): void {
-    const world = this.#world
-    const { events, swarm } = world
+    const { swarm } = this.#world
     if (swarm === undefined) return
     swarm.operator.freesAllDisks = true
-    const deadline = events.now + 2 * REMEDY_MS
-    while (world.breach === undefined) {
-      let problem = swarm.operator.problem
-      let isChecked = false
-      Promise.resolve(problem ?? swarm.sites?.lag())
-        .then((found) => ([problem, isChecked] = [found, true]))
-        .catch((error: unknown) => world.threw(error))
-      runMicrotasks()
-      if (this.#until(Infinity, () => isChecked) && problem === undefined) return
-      if (events.now > deadline) world.broken('liveness', `after the remedies, ${problem}`)
-      this.#until(events.now + 4 * RETRY_MS)
-    }
+    this.#poll('clearing conditions', CONDITIONS_MS, () => swarm.operator.problem ?? swarm.sites?.lag())
   }
 
   /** Every node has the times of all revisions since the upgrade. */
@@ -454,18 +507,24 @@ class Run {
       if (replica && world.times.checkTable(replica.machine)) world.countRequest('tables of times thinned')
   }
 
+  #expectNewestLevel(): void {
+    this.#expect('feature level', RECOVERY_MS, () => {
+      const lower = this.#world.nodes.find(({ replica }) => replica?.machine.featureLevel !== NEWEST_LEVEL)
+      return lower && `the newest level did not take effect on ${lower.id}`
+    })
+  }
+
   /** With no operations in progress, all nodes converge on the same state. */
   #expectAgreement(): void {
     const { invariants, nodes } = this.#world
-    const isNewest = (): boolean => nodes.every((node) => node.replica?.view().featureLevel === NEWEST_LEVEL)
-    if (!this.#within(RECOVERY_MS, isNewest))
-      this.#world.broken('feature levels', 'all nodes support the newest level, but it did not take effect')
-    const agree = (): boolean =>
-      nodes.every(({ id }) => invariants.shadows.get(id)!.machineIndex === invariants.committedIndex)
-    if (!this.#within(RECOVERY_MS, agree)) {
-      this.#world.broken('liveness', 'the nodes did not converge after the faults ended')
-      return
-    }
+    this.#expectNewestLevel()
+    const hasConverged = this.#expect('convergence', RECOVERY_MS, () => {
+      const behind = nodes.find(
+        ({ id }) => invariants.shadows.get(id)!.machineIndex !== invariants.committedIndex,
+      )
+      return behind && `${behind.id} did not apply all committed entries`
+    })
+    if (!hasConverged) return
     const { open } = this.#world.ledger.promised
     if (open.length > 0)
       this.#world.broken('acknowledged writes', `fast writes were lost: ${open.join('; ')}`)
@@ -477,8 +536,12 @@ class Run {
   /** With no operations in progress, every watcher eventually receives all changes. */
   #expectWatchersCaughtUp(): void {
     const { watchers } = this.#world
-    if (!this.#within(WATCH_CATCH_UP_MS, () => watchers.every(({ isUpToDate }) => isUpToDate)))
-      this.#world.broken('watches', 'a watcher did not receive all changes after the faults ended')
+    this.#expect('serving watches', WATCH_CATCH_UP_MS, () =>
+      unless(
+        watchers.every(({ isUpToDate }) => isUpToDate),
+        'a watcher did not receive all changes',
+      ),
+    )
   }
 
   /** Clients that know all nodes would hide one that refuses watches after it has unloaded its index. */
@@ -491,19 +554,21 @@ class Run {
       // With a revision, a watch needs no read, from which its client would learn the other addresses.
       using watch = client.watch({ key: 'probe' }, { fromRevision: world.ledger.revision + 1 })
       runMicrotasks()
-      if (!this.#within(RECOVERY_MS, () => watch.connected || watch.isOver))
-        world.broken('watches', `${id} did not serve a watch after the faults ended`)
+      this.#expect('watches at every node', RECOVERY_MS, () =>
+        unless(watch.connected || watch.isOver, `${id} did not serve a watch`),
+      )
     }
   }
 
   #expectLinearizable(): void {
     if (this.#world.breach !== undefined) return
+    this.#world.checked('linearizability')
     const problem = problemOf(this.#world.history)
     if (problem !== undefined) this.#world.broken('linearizability', problem)
   }
 
   #result(realMs: number): RunResult {
-    const { plan, breach, trace, events, faults, history, invariants, stored, swarm } = this.#world
+    const { plan, breach, trace, events, faults, history, invariants, stored } = this.#world
     const outcomes: Record<string, number> = {}
     for (const { outcome } of history) {
       const name = outcome.type === 'ok' ? 'ok' : `${outcome.type} ${outcome.code}`
@@ -529,7 +594,12 @@ class Run {
       committed: invariants.committedIndex,
       checks: invariants.steps,
       history,
-      swarm: swarm && { features: [...plan.swarm!.features], guards: [...swarm.guards.tripped] },
+      features: plan.swarm && [...plan.swarm.features],
+      ...coverageOf(this.#world, plan),
     }
   }
+}
+
+function unless(isDone: boolean, problem: string): string | undefined {
+  return isDone ? undefined : problem
 }

@@ -2,6 +2,7 @@ import { Rng } from './engine/rng.ts'
 import { Events } from './engine/events.ts'
 import type { Undo, Fault, PlannedFault } from './faults/fault.ts'
 import { Trace, type TraceLine } from './trace.ts'
+import type { Check, Excuse } from './checks.ts'
 
 /** A violated rule, with a description. */
 export interface Breach {
@@ -10,12 +11,19 @@ export interface Breach {
   readonly at: number
 }
 
+/** Where an oracle reports what it has checked, excused and found. */
+export type Judge = Pick<Stage, 'broken' | 'checked' | 'excuse'>
+
 /** The base of every simulation: virtual time, a trace, scheduled faults, and the first violation. */
 export class Stage {
   readonly events = new Events()
   readonly trace: Trace
   /** How often each kind of fault was applied. */
   readonly faults = new Map<string, number>()
+  readonly checksRun = new Set<Check>()
+  readonly excuses = new Set<Excuse>()
+  /** What distinguishes this run, such as `old nodes: previous`. The summary counts the seeds with each. */
+  readonly traits = new Set<string>()
   /** True until fault injection ends. */
   isInjectingFaults = true
   /** The first violation. */
@@ -31,6 +39,19 @@ export class Stage {
     if (this.breach !== undefined) return
     this.trace.note('!', () => `${rule}: ${what}`)
     this.breach = { rule, what, at: this.events.now }
+  }
+
+  /** Records that a check has applied in this run. */
+  checked(check: Check): void {
+    if (this.breach === undefined) this.checksRun.add(check)
+  }
+
+  /** Records an exception to a check if it applies, and returns whether it does. */
+  excuse(name: Excuse, applies = true): boolean {
+    if (!applies || this.breach !== undefined || this.excuses.has(name)) return applies
+    this.excuses.add(name)
+    this.trace.note('!', () => `excused: ${name}`)
+    return true
   }
 
   /** @param targetOf chooses a fault's target when it is due; returning undefined skips the fault */

@@ -4,6 +4,7 @@ import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import { isApproximate, spanOf, STAMP_VALID_MS, type TimeSpan } from '../../src/wire/keys/times.ts'
 import type { Settings } from './settings.ts'
+import type { Judge } from './stage.ts'
 
 /** The documentation allows a read as of a time to include writes up to this much later, if it is flagged. */
 const TOLERANCE_MS = 2000
@@ -18,14 +19,17 @@ interface Written {
 /** Records when one cluster's revisions were really written, without reading any stamp, and checks stores against that. */
 export class TimeModel {
   readonly #plan: Settings
+  readonly #judge: Judge
   readonly #broken: (what: string) => void
   /** By term and index. */
   readonly #appendedAt = new Map<string, number>()
   readonly #written = new Map<number, Written>()
 
-  constructor(plan: Settings, broken: (rule: string, what: string) => void) {
+  /** @param label names the cluster, if the run has several */
+  constructor(plan: Settings, judge: Judge, label?: string) {
     this.#plan = plan
-    this.#broken = (what) => broken('times', what)
+    this.#judge = judge
+    this.#broken = (what) => judge.broken('times', label === undefined ? what : `${label}: ${what}`)
   }
 
   appended({ term, index }: LogEntry, wallClockMs: number): void {
@@ -37,7 +41,7 @@ export class TimeModel {
     const atMs = this.#appendedAt.get(`${term}/${index}`)
     if (kind === EntryKind.ArchiveOrStandby || atMs === undefined) return
     const { revision, featureLevel } = machine
-    const isRecovered = kind === EntryKind.Recovery
+    const isRecovered = this.#judge.excuse('recovered writes are dated later', kind === EntryKind.Recovery)
     const written = { atMs: featureLevel >= Level.Times ? atMs : undefined, isRecovered }
     this.#written.set(revision, written)
     const [span] = machine.readTimes({ revisions: [revision] }).spans
@@ -88,7 +92,9 @@ export class TimeModel {
       isApproximate(span) && !recovered.some((revision) => spanOf([span], revision))
     const blurred = spans.slice(-spansPerPage * (exactPages - 2) - 2).find(isThinned)
     if (blurred !== undefined) this.#broken(`a recent span is approximate: ${JSON.stringify(blurred)}`)
-    if (!this.#hasSkew) for (const revision of dated) this.#checkReadsAround(machine, revision)
+    this.#judge.checked('times of revisions')
+    if (!this.#judge.excuse('wall clocks are wrong', this.#hasSkew))
+      for (const revision of dated) this.#checkReadsAround(machine, revision)
     return spans.some(isThinned)
   }
 
@@ -125,7 +131,8 @@ export class TimeModel {
   #compare(revision: number, written: Written, span: TimeSpan | undefined, isRequired: boolean): void {
     const { atMs, isRecovered } = written
     // The span of recovered writes lies between readings of two different clocks.
-    if (isRecovered && this.#hasSkew && atMs !== undefined) return
+    if (this.#judge.excuse('wall clocks are wrong', isRecovered && this.#hasSkew && atMs !== undefined))
+      return
     // A clock that is set back a little ends the open span early.
     const slackMs = this.#hasSkew ? STAMP_VALID_MS : 0
     const isRight =

@@ -1,4 +1,5 @@
 import type { RunResult } from './run.ts'
+import { type Check, CHECK_NAMES, CHECKS, excusesOf, type Mode } from './checks.ts'
 
 /** The combined results of many runs. */
 export class Totals {
@@ -31,8 +32,12 @@ export class Totals {
 
   /** The number of seeds with each pair of features, such as `archive quotas`. A feature also pairs with itself. */
   readonly pairs = new Map<string, number>()
-  /** The number of seeds in which each guard tripped. */
-  readonly guards = new Map<string, number>()
+  /** The number of seeds with each trait. */
+  readonly traits = new Map<string, number>()
+  /** The number of seeds in which each check ran, in which it had any excuse, and with each excuse. */
+  readonly checksRun = new Map<string, number>()
+  readonly checksExcused = new Map<string, number>()
+  readonly excuses = new Map<string, number>()
 
   add(result: RunResult): void {
     this.seeds++
@@ -55,10 +60,16 @@ export class Totals {
     addAll(this.turns, result.turns)
     addAll(this.fastWrites, result.fastWrites)
     addAll(this.requests, result.requests)
-    const { features = [], guards = [] } = result.swarm ?? {}
+    const { checksRun, excuses, features = [], traits } = result
     for (const one of features) for (const other of features) addAll(this.pairs, { [`${one} ${other}`]: 1 })
-    for (const guard of guards) addAll(this.guards, { [guard]: 1 })
-    for (const what of Object.keys(result.cleaning)) addAll(this.cleaning, { [what]: 1 })
+    countEach(this.traits, traits)
+    countEach(this.cleaning, Object.keys(result.cleaning))
+    countEach(this.checksRun, checksRun)
+    countEach(this.excuses, excuses)
+    countEach(
+      this.checksExcused,
+      CHECK_NAMES.filter((check) => excuses.some((excuse) => excuse in excusesOf(check))),
+    )
   }
 
   /** Records a run that never finished, which counts as a violation. */
@@ -67,10 +78,19 @@ export class Totals {
     this.violations++
   }
 
+  /** The checks of a simulation that no seed has reached. */
+  unusedChecks(mode: Mode): Check[] {
+    return CHECK_NAMES.filter((check) => CHECKS[check].mode === mode && !this.checksRun.has(check))
+  }
+
   /** The number of operations, regardless of outcome. */
   get operations(): number {
     return [...this.outcomes.values()].reduce((sum, count) => sum + count, 0)
   }
+}
+
+function countEach(counts: Map<string, number>, names: readonly string[]): void {
+  for (const name of names) addAll(counts, { [name]: 1 })
 }
 
 function addAll(counts: Map<string, number>, more: Readonly<Record<string, number>>): void {

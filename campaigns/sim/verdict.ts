@@ -74,6 +74,9 @@ function partsOf(
         ],
       ]
     case 'transaction': {
+      // Any of several conditions may have failed. The ledger checks them all.
+      if (response?.succeeded === false && request.also !== undefined)
+        return [[request.key, { op: 'get' }, observed({ entry: entryOf(response.current) })]]
       const comparison = partsOf({ ...request, type: 'cas' }, response, keys)
       const { prefix } = request
       if (response?.succeeded === false || prefix === undefined) return comparison

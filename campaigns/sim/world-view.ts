@@ -19,6 +19,7 @@ export interface WorldView extends Stage, FaultTarget, NodeHost {
   readonly watches: Map<string, number>
   readonly leader: NodeId | undefined
   readonly leaderNode: SimulatedNode | undefined
+  readonly rateLimitedUntil: number
   changeRights(change: AccessChange): void
   writeAsRoot(operation: Operation): Promise<CommandResult | undefined>
   nextWrittenKey(): Promise<string>

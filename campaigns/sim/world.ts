@@ -92,14 +92,14 @@ export class World extends Stage implements WorldView {
     const broken = (rule: string, what: string): void => this.broken(rule, what)
     this.invariants = new Invariants(this.ids, broken, plan.selfRepair?.founders ?? this.voterIds)
     const permits = [1, plan.swarm?.features.has('semaphores') ? 2 : 1]
-    this.locks = permits.map((each, i) => new WatchedLock(`${UNTRACKED_PREFIX}lock ${i + 1}`, broken, each))
+    this.locks = permits.map((each, i) => new WatchedLock(`${UNTRACKED_PREFIX}lock ${i + 1}`, this, each))
     this.locks[0]!.hasReaders = plan.swarm?.features.has('semaphores') === true
     this.ledger = new Ledger(broken, (change) => {
       for (const each of [...this.holders, ...this.locks]) each.changed(change)
       this.swarm?.changed(change)
     })
     this.stored = new StoredStates(this.ledger, broken)
-    this.times = new TimeModel(plan, broken)
+    this.times = new TimeModel(plan, this)
     this.network = new Network(this.events, Rng.of(plan.seed, 'network'), plan.latencyMs, {
       delivered: (from, to, frame, path) => {
         this.trace.frame(from, to, frame)
@@ -152,6 +152,10 @@ export class World extends Stage implements WorldView {
   get leaderNode(): SimulatedNode | undefined {
     const { leader } = this
     return leader === undefined ? undefined : this.node(leader)
+  }
+
+  get rateLimitedUntil(): number {
+    return this.swarm?.quotas?.rateLimitedUntil ?? -Infinity
   }
 
   /** Proposes a change to users or limits at the leader, as root. It may fail. */

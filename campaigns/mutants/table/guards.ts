@@ -12,7 +12,7 @@ export const GUARDS: readonly Mutant[] = [
         replace: 'heldLevel: undefined',
       },
     ],
-    caughtBy: swarm('mixed-releases'),
+    caughtBy: swarm('mixed-releases', 'from 0.5.0'),
   },
   {
     name: 'idle-session-closed-as-its-user',

@@ -73,7 +73,7 @@ export const SESSIONS: readonly Mutant[] = [
         replace: `response && `,
       },
     ],
-    caughtBy: swarm('counters', 'mixed-releases'),
+    caughtBy: swarm('counters', 'mixed-releases', 'from 0.3.0'),
   },
   {
     name: 'write-checksum-below-level',

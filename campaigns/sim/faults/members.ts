@@ -17,13 +17,9 @@ function change(action: MemberAction, id: NodeId): MemberChangeRequest {
   return { action, id, peerAddress: peerAddress(id), clientAddress: '', incarnation: 0, featureLevel: 0 }
 }
 
-/**
- * Requests membership changes from the leader, which refuses those that are invalid or too early. A leader on an
- * older release does not support these requests.
- */
+/** Requests membership changes from the leader, which refuses those that are invalid or too early. */
 function requestChanges(world: World, changes: readonly MemberChangeRequest[], force: boolean): void {
-  const leader = world.leader === undefined ? undefined : world.node(world.leader)
-  if (leader?.isOld === false) void leader.replica?.memberChanges.change({ changes, force })
+  void world.leaderNode?.replica?.memberChanges.change({ changes, force })
 }
 
 function randomChange(world: World, rng: Rng): MemberChangeRequest {

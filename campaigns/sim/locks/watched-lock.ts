@@ -2,11 +2,12 @@ import { type LockMode, SHARED_VALUE } from '../../../src/coordination/lock-queu
 import type { Process } from '../engine/process.ts'
 import type { Rng } from '../engine/rng.ts'
 import type { LedgerChange } from '../ledger-types.ts'
+import type { Judge } from '../stage.ts'
 
 /** A lock as seen by a client that acquired it. */
 export interface Grant {
   readonly holder: string
-  readonly process: Pick<Process, 'awake'>
+  readonly process: Pick<Process, 'alive' | 'awake'>
   /** The holder's key in the queue. */
   readonly key: string
   readonly token: number
@@ -25,6 +26,7 @@ export class WatchedLock {
   readonly permits: number
   /** True if some of its callers are readers. */
   hasReaders = false
+  readonly #judge: Judge
   readonly #broken: (what: string) => void
   /** The create revision of each key in the queue, in queue order. */
   readonly #queue = new Map<string, number>()
@@ -36,11 +38,12 @@ export class WatchedLock {
   #highestToken = 0
   #highestWriterToken = 0
 
-  constructor(name: string, broken: (rule: string, what: string) => void, permits = 1) {
+  constructor(name: string, judge: Judge, permits = 1) {
     this.name = name
     this.permits = permits
     this.guarded = `${name} guards this`
-    this.#broken = (what) => broken('locks', `${name}: ${what}`)
+    this.#judge = judge
+    this.#broken = (what) => judge.broken('locks', `${name}: ${what}`)
   }
 
   /** The front of the queue. */
@@ -66,6 +69,7 @@ export class WatchedLock {
 
   /** A client was notified that it holds the lock. */
   granted(grant: Grant): void {
+    this.#judge.checked('mutual exclusion')
     for (const other of this.#grants) if (other.signal.aborted) this.#grants.delete(other)
     const others = [...this.#grants].filter(
       (other) => reliesOnLock(other) && !(isReader(other) && isReader(grant)),
@@ -115,6 +119,7 @@ export class WatchedLock {
     if (isQueued) this.#broken(`${nameOf(grant)} acquired it ahead of ${first}, which was queued first`)
     else if (reliesOnLock(grant))
       this.#broken(`${nameOf(grant)} still relies on it after its queue key was deleted`)
+    else this.#judge.excuse('the holder is paused', grant.process.alive && !grant.signal.aborted)
   }
 
   #written(token: number): void {

@@ -91,6 +91,7 @@ export class ClockJumps {
 
   /** A moment within the retention period must be restorable, and its time must lead to it or come with a warning. */
   async #check(atMs: number): Promise<void> {
+    const world = this.#world
     const earliest = this.#seen.findLast((each) => each.atMs <= atMs - SLACK_MS)?.revision
     // Recorded times are rounded down, so a time includes its whole millisecond.
     const latest = this.#seen.find((each) => each.atMs >= atMs + 1)?.revision
@@ -98,21 +99,25 @@ export class ClockJumps {
     const timeline = await this.#timeline()
     const oldest = timeline.catalog.bases[0]!.revision
     if (oldest > latest) return this.#broken(`revision ${latest} from ${atMs} was deleted; ${oldest} is left`)
-    // Without a leader, the archive is late.
-    if (timeline.end.revision <= latest) return
+    if (world.excuse('the archive is late', timeline.end.revision <= latest)) return
+    world.checked('restoring by time')
     const isNearJump = this.#jumps.some(
       ({ fromMs, toMs }) => fromMs - SLACK_MS < atMs && atMs < toMs + SLACK_MS,
     )
     try {
       const { revision, doubtful } = await timeline.atTime(atMs)
       this.#world.count(`clocks: times found ${doubtful ? 'with' : 'without'} a warning`)
-      if ((revision < earliest || revision > latest) && !(doubtful && isNearJump))
+      if (
+        (revision < earliest || revision > latest) &&
+        !(doubtful && world.excuse('a clock was wrong at that time', isNearJump))
+      )
         this.#broken(
           `at ${atMs}, it was at revision ${earliest} to ${latest}, but the archive says ${revision}`,
         )
     } catch (error) {
       if (!(error instanceof BalsaError)) throw error
-      if (!isNearJump) this.#broken(`${atMs} is refused: ${error.message}`)
+      if (!world.excuse('a clock was wrong at that time', isNearJump))
+        this.#broken(`${atMs} is refused: ${error.message}`)
     }
   }
 

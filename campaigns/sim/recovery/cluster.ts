@@ -24,7 +24,7 @@ export interface ClusterSetup {
   readonly name?: string
   /** Default: all machines of the site. */
   readonly ids?: readonly NodeId[]
-  /** If true, some nodes may start on the previous release. */
+  /** If true, some nodes may start on the plan's old release. */
   readonly mayBeOld?: boolean
   /** Called with the state that the first node loads, before it is recorded. */
   readonly onLoad?: (machine: StateMachine) => void
@@ -90,7 +90,7 @@ export class Cluster implements ClusterView, FaultTarget, NodeHost {
     const old = ids.filter((_, i) => mayBeOld && this.events.now < oldUntilMs && (i === 0 || rng.chance(0.5)))
     const upgrades = new Map(old.map((id) => [id, oldUntilMs + rng.between(0, 3000)]))
     this.plan = { ...world.plan, seed: rng.below(2 ** 32), upgrades }
-    this.times = host?.times ?? new TimeModel(this.plan, (rule, what) => this.broken(rule, what))
+    this.times = host?.times ?? new TimeModel(this.plan, world, this.label)
     this.nodes = ids.map((id) => new RecoveryNode(this, id, host, setup))
   }
 

@@ -5,7 +5,6 @@ import { tryTarget } from '../../../src/backup/archive/writer/target.ts'
 import type { BaseAuthor } from '../../../src/backup/archive/writer/base.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import type { Standby } from '../../../src/standby/standby.ts'
-import { Level } from '../../../src/kv/feature-level.ts'
 import { ROOT } from '../../../src/kv/access/access-control.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import type { Replica } from '../../../src/replica/replica.ts'
@@ -48,7 +47,7 @@ export class RecoveryNode extends SimulatedNode {
     id: NodeId,
     host: NodeHost = cluster,
     // Password hashing runs on other threads, so every caller is treated as root.
-    setup: NodeSetup = { clusterName: cluster.name, oldLevel: Level.EtcdRules, userOf: () => ROOT },
+    setup: NodeSetup = { clusterName: cluster.name, userOf: () => ROOT },
   ) {
     super(host, id, setup)
     this.#cluster = cluster
@@ -127,7 +126,6 @@ export class RecoveryNode extends SimulatedNode {
       hasLed = true
       world.count('nodes: leaders after a snapshot')
     })
-    if (this.isOld) world.count('nodes: starts at level 6')
     this.#cluster.loaded(replica.machine)
   }
 

@@ -2,10 +2,11 @@ import { KV_LIMITS } from '../../../src/kv/limits.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Fault, PlannedFault } from '../faults/fault.ts'
 import { MACHINE_FAULTS } from '../faults/index.ts'
-import { faultsOf, planOf, type PlanOptions } from '../plan.ts'
+import { faultsOf, oldReleaseOf, planOf, type PlanOptions, timeoutsOf } from '../plan.ts'
 import type { Cluster } from './cluster.ts'
 import { SITES, type RecoverySettings } from './settings.ts'
 import { TARGET_FAULTS, LAGGING_SUCCESSOR } from './target-faults.ts'
+import { Level } from '../../../src/kv/feature-level.ts'
 
 const FAULTS: readonly Fault<Cluster>[] = Object.freeze([...MACHINE_FAULTS, ...TARGET_FAULTS])
 
@@ -36,9 +37,8 @@ export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan
     nodes,
     sizes,
     faults: faults.filter(({ number }) => only?.includes(number) ?? true),
-    // Heartbeats and ticks would otherwise dominate the run time.
-    heartbeatMs: 250,
-    electionMs: 750,
+    ...timeoutsOf(seed, { heartbeatMs: 250, electionMs: 750 }),
+    oldRelease: oldReleaseOf(seed, options, Level.EtcdRules),
     checkpointIntervalMs: rng.pick([500, 2000, 5000]),
     cacheBytes: rng.pick([0, 4096]),
     timeoutMs: rng.pick([1000, 3000]),
@@ -54,7 +54,7 @@ export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan
     lagMs: rng.pick([200, 400, 1000]),
     keepMs: rng.pick([2000, 6000, 86_400_000]),
     isEtcd: rng.chance(0.15),
-    oldUntilMs: rng.chance(0.15) ? rng.between(3000, troubleMs) : 0,
+    oldUntilMs: rng.chance(0.15) || options.oldRelease !== undefined ? rng.between(3000, troubleMs) : 0,
     encrypts: seed % 5 >= 3,
     changesMachines,
   }

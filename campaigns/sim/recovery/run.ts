@@ -10,6 +10,7 @@ import { RecoveryWorld } from './world.ts'
 import { Network } from '../engine/network.ts'
 import { Rng } from '../engine/rng.ts'
 import { Stage } from '../stage.ts'
+import { coverageOf } from '../coverage.ts'
 
 /** The interval at which a restore point of each active archive is rebuilt, in milliseconds. */
 const CHECK_MS = 3000
@@ -58,11 +59,11 @@ export function runRecovery(plan: RecoveryPlan, write?: (line: TraceLine) => voi
     for (const { nodes } of world.running) for (const node of nodes) node.heal()
     runMicrotasks()
     if (!stage.until(world.events.now + RECOVERY_MS, hasFinished))
-      world.broken('liveness', "the operator's last action did not finish")
+      world.broken('liveness', `the operator's last action did not finish within ${RECOVERY_MS} ms`)
     if (!stage.until(world.events.now + 2 * RECOVERY_MS, startTask(expectCatchUp(world, operator))))
-      world.broken('liveness', 'the final checks did not finish')
+      world.broken('liveness', `the final checks did not finish within ${2 * RECOVERY_MS} ms`)
     if (!stage.until(world.events.now + 3 * RECOVERY_MS, startTask(new ClockJumps(world).run())))
-      world.broken('liveness', 'the clock jumps did not finish')
+      world.broken('liveness', `the clock jumps did not finish within ${3 * RECOVERY_MS} ms`)
     return resultOf(stage, world, performance.now() - startedAt)
   })
 }
@@ -82,20 +83,19 @@ async function expectCatchUp(world: RecoveryWorld, { process }: Operator): Promi
   const deadline = events.now + RECOVERY_MS
   for (const cluster of world.running) {
     for (let lag; cluster.isRunning && (lag = await lagOf(cluster)) !== undefined; await process.sleep(500))
-      if (events.now > deadline) return cluster.broken('liveness', lag)
+      if (events.now > deadline) return cluster.broken('liveness', `after ${RECOVERY_MS} ms, ${lag}`)
   }
   for (const { nodes, times } of world.running)
     for (const { replica } of nodes) if (replica !== undefined) times.check(replica.machine)
   await archives.check(world.clusters)
 }
 
-function resultOf(
-  { breach, trace, events, faults }: Stage,
-  { plan, counts }: RecoveryWorld,
-  realMs: number,
-): RunResult {
+function resultOf(stage: Stage, { clusters, counts, plan }: RecoveryWorld, realMs: number): RunResult {
+  const { breach, trace, events, faults } = stage
+  const hasOldNodes = clusters.some((cluster) => cluster.plan.upgrades.size > 0)
   return {
     ...NOT_COUNTED,
+    ...coverageOf(stage, plan, hasOldNodes),
     seed: plan.seed,
     breach,
     traceHash: trace.hash,

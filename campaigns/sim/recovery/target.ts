@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import { Archive } from '../../../src/backup/archive/archive.ts'
-import { type Base, catalogOf } from '../../../src/backup/archive/catalog.ts'
+import { type Base, catalogOf, type Span } from '../../../src/backup/archive/catalog.ts'
 import type { Compression } from '../../../src/backup/archive/compression.ts'
 import {
   type Content,
@@ -40,7 +40,10 @@ export interface Outage {
 
 /** The world, with the checks that the target notifies. */
 interface TargetHost extends RecoveryView {
-  readonly archives: { damaged(dir: string): void; extendedBackward(dir: string): void }
+  readonly archives: {
+    damaged(dir: string, segment: Span): void
+    extendedBackward(dir: string, between: Span): void
+  }
   readonly encryption: { readonly identities: readonly string[]; stored(name: string, content: Buffer): void }
 }
 
@@ -101,14 +104,20 @@ export class Target {
     world.encryption.stored(name, content)
     const { dir, base } = posix.parse(name)
     const isBase = base.startsWith('base-')
-    const bases = isBase ? [...this.objectsIn(dir).keys()].filter((each) => each.includes('/base-')) : []
-    if (bases.length > 1 && bases.every((each) => each >= name)) world.archives.extendedBackward(dir)
+    const stored = catalogOf([{ name, bytes: content.length }])
+    const [first, second] = isBase ? this.#basesIn(dir) : []
+    if (first?.name === name && second !== undefined)
+      world.archives.extendedBackward(dir, { first: first.revision, last: second.revision })
     const mayDamage = world.plan.encrypts && world.isInjectingFaults && dir !== ''
     if (mayDamage && this.#rng.chance(isBase ? 0.15 : 0.01)) {
       this.#damaged.set(name, FORMAT_BYTES + this.#rng.below(content.length - FORMAT_BYTES))
       world.count(`target: damaged ${isBase ? 'bases' : 'segments'}`)
-      if (!isBase) world.archives.damaged(dir)
-    } else this.#intactBases.push(...catalogOf([{ name, bytes: content.length }]).bases)
+      for (const segment of stored.segments) world.archives.damaged(dir, segment)
+    } else this.#intactBases.push(...stored.bases)
+  }
+
+  #basesIn(dir: string): readonly Base[] {
+    return catalogOf(Array.from(this.objectsIn(dir), ([name, { length }]) => ({ name, bytes: length }))).bases
   }
 
   #get(name: string): Buffer | undefined {

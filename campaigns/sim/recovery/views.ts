@@ -9,7 +9,7 @@ import type { TimeModel } from '../time-model.ts'
 
 /** A `RecoveryWorld` as its parts see it. The world creates them, so they do not import it. */
 export interface RecoveryView extends Readonly<
-  Pick<Stage, 'broken' | 'events' | 'isInjectingFaults' | 'threw' | 'trace'>
+  Pick<Stage, 'broken' | 'checked' | 'events' | 'excuse' | 'isInjectingFaults' | 'threw' | 'trace' | 'traits'>
 > {
   readonly plan: RecoverySettings
   readonly network: Network

@@ -12,6 +12,7 @@ import type { Cluster, ClusterHost } from './cluster.ts'
 import { SITES, type RecoverySettings } from './settings.ts'
 import { Target } from './target.ts'
 import type { Events } from '../engine/events.ts'
+import type { Check, Excuse } from '../checks.ts'
 
 /** Several sites on one network, with their clusters, applications and archives. */
 export class RecoveryWorld implements ClusterHost {
@@ -51,6 +52,18 @@ export class RecoveryWorld implements ClusterHost {
 
   broken(rule: string, what: string): void {
     this.#stage.broken(rule, what)
+  }
+
+  get traits(): Set<string> {
+    return this.#stage.traits
+  }
+
+  checked(check: Check): void {
+    this.#stage.checked(check)
+  }
+
+  excuse(name: Excuse, applies?: boolean): boolean {
+    return this.#stage.excuse(name, applies)
   }
 
   threw(error: unknown): void {

@@ -28,7 +28,7 @@ export function isRepaired(node: SimulatedNode, { plan }: World): boolean {
 }
 
 /** Names a node, with what its status says. */
-export function describeNode({ conditions, id, up }: SimulatedNode): string {
+function describeNode({ conditions, id, up }: SimulatedNode): string {
   return `${id} (${up ? conditions.map(({ message }) => message).join('; ') || 'serving' : 'down'})`
 }
 
@@ -44,6 +44,11 @@ export function runUntilRepaired(world: World): SimulatedNode[] {
     const broken = world.nodes.filter((node) => !isRepaired(node, world))
     if (broken.length === 0 || world.events.now >= end || world.breach !== undefined) return broken
   }
+}
+
+export function reportUnrepaired(world: World, nodes: readonly SimulatedNode[]): void {
+  const names = nodes.map(describeNode).join(' and ')
+  world.broken('regaining votes', `within ${REPAIR_MS} ms, ${names} did not become a voter again`)
 }
 
 function addUnprovenFounders(world: World): void {

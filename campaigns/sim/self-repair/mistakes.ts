@@ -8,7 +8,7 @@ import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
 import { DEFAULT_SETUP, isRetired, type NodeHost, SimulatedNode } from '../node.ts'
 import type { World } from '../world.ts'
-import { runUntilRepaired } from './faults.ts'
+import { reportUnrepaired, runUntilRepaired } from './faults.ts'
 
 // An operator's mistakes with disks. Only a node that runs and is reachable can detect one, so they come after the
 // faults, in whatever state those have left the cluster, and with the clients still working.
@@ -65,7 +65,8 @@ function restoreRetiredCopies(world: World, rng: Rng): void {
   }
   const haveStopped = (): boolean => {
     const leader = copies.find(({ replica }) => replica?.status.role === 'leader')
-    if (leader && !isLate) world.broken('one history', `a retired copy of ${leader.id} became the leader`)
+    if (leader && !world.excuse('no witness is running', isLate))
+      world.broken('one history', `a retired copy of ${leader.id} became the leader`)
     return copies.every(({ stopReason }) => isRetired(stopReason))
   }
   // A node learns nothing about one that refuses it as a stranger; see "What is not detected" in docs/node-reference.md.
@@ -73,8 +74,10 @@ function restoreRetiredCopies(world: World, rng: Rng): void {
     const members = replica?.core.view().configurations.at(-1)!.configuration.contacts
     return witnesses.every(({ id }) => members?.has(id) === false)
   }
-  if (!wait(world, DETECTION_MS, haveStopped) && !copies.some(hasRemovedWitnesses))
-    world.broken('one history', 'a retired copy did not stop')
+  world.checked('stopping retired copies')
+  if (wait(world, DETECTION_MS, haveStopped)) return
+  if (!world.excuse('the copies have removed the witnesses', copies.some(hasRemovedWitnesses)))
+    world.broken('one history', `a retired copy did not stop within ${DETECTION_MS} ms`)
 }
 
 /** A node starts on a volume of an earlier cluster that had the same settings. */
@@ -90,7 +93,8 @@ function mountEarlierInstallation(world: World, rng: Rng): void {
   wait(world, rng.between(1000, 3000))
   const { identity } = leftover.replica?.machine.lineage ?? {}
   for (const node of earlier) node.end()
-  if (identity === undefined) return
+  if (world.excuse('the earlier cluster has no identity', identity === undefined)) return
+  world.checked('refusing an earlier installation')
   const victim = world.node(leftover.id)
   victim.crash(true)
   const stranger = new Stranger(hostOf(world), victim, leftover.disk.image(), true)
@@ -124,6 +128,7 @@ function recoverOnlyOneNode(world: World, rng: Rng): void {
   wait(world, DETECTION_MS, () => isRecovered)
   for (const node of startsFirst ? world.nodes : [victim]) node.crash(true)
   stranger.start()
+  world.checked('one cluster after a recovery')
   if (startsFirst) {
     if (!wait(world, DETECTION_MS, () => isReady(stranger)))
       world.broken('one cluster', `${victim.id} is not ready, although no other node runs`)
@@ -198,8 +203,8 @@ function isReady({ replica }: SimulatedNode): boolean {
 
 function expectRepair(world: World): void {
   runMicrotasks()
-  const [broken] = runUntilRepaired(world)
-  if (broken !== undefined) world.broken('self-repair', `${broken.id} did not become a voter again`)
+  const broken = runUntilRepaired(world)
+  if (broken.length > 0) reportUnrepaired(world, broken)
 }
 
 function wait(world: World, milliseconds: number, isDone?: () => boolean): boolean {

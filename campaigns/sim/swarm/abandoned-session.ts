@@ -48,5 +48,4 @@ export async function abandonSession(world: World): Promise<void> {
   }
   await world.writeAsRoot(NOTHING)
   await change('deleteUser')
-  if (isOverResponseBudget(world)) world.countRequest('sessions abandoned over the budget')
 }

@@ -15,6 +15,7 @@ export function expectBlockingJobOnce(world: World): void {
   const rng = Rng.of(world.plan.seed, 'blocking job')
   const client = createClient(process, world, world.ids, rng)
   const fail = (what: string): void => world.broken('jobs', what)
+  world.checked('a blocking job')
   let mayRun = true
   const migrate = async (): Promise<void> => {
     if (!mayRun) fail('a migration that blocked its process ran twice')

@@ -42,7 +42,6 @@ export class ExpiryBound {
     }
     await tickAfter(replica, CHECK_MS)
     if (!(await outwait(world, replica, term, ttlMs))) return
-    world.countRequest('expiries checked against their bound')
     if (replica.machine.leases.find(lease) !== undefined)
       world.broken('leases', `lease ${lease}, with a TTL of ${ttlMs} ms, expires too late at ${node.id}`)
   }
@@ -59,8 +58,8 @@ export async function expectDeadHolderExpiry(world: WorldView, lease: bigint, tt
   const endsAt = replica.machine.leases.find(lease)?.endsAt
   if (endsAt === undefined || !(await outwait(world, replica, term, ttlMs))) return
   world.countTurn('dead holders checked against their bound')
-  // The end moves if a renewal was still on its way.
-  if (replica.machine.leases.find(lease)?.endsAt === endsAt)
+  const remaining = replica.machine.leases.find(lease)
+  if (remaining !== undefined && !world.excuse('a renewal was on its way', remaining.endsAt !== endsAt))
     world.broken('locks', `the lease ${lease} of a dead holder, with a TTL of ${ttlMs} ms, expires too late`)
 }
 
@@ -68,8 +67,11 @@ export async function expectDeadHolderExpiry(world: WorldView, lease: bigint, tt
 async function outwait(world: WorldView, replica: Replica, term: number, ttlMs: number): Promise<boolean> {
   await tickAfter(replica, ttlMs + CHECK_MS)
   // The expiry has been proposed by now. In a long queue, a fair batch may let the first write overtake it.
-  if (!(await world.writeAsRoot(NOTHING)) || !(await world.writeAsRoot(NOTHING))) return false
-  return world.leaderNode?.replica === replica && replica.core.view().term === term
+  const hasWritten = (await world.writeAsRoot(NOTHING)) && (await world.writeAsRoot(NOTHING))
+  const isSameTerm = world.leaderNode?.replica === replica && replica.core.view().term === term
+  if (world.excuse('the term ended first', !hasWritten || !isSameTerm)) return false
+  world.checked('the bound on an expiry')
+  return true
 }
 
 /** Resolves at a node's first periodic work after this much time on its clock, or never if it stops first. */

@@ -40,8 +40,6 @@ export const AMPLE_MEMORY = 64 * GIB
 /** The features of a run, and their limits. */
 export interface SwarmPlan {
   readonly features: ReadonlySet<Feature>
-  /** The feature level that nodes support before their upgrade. */
-  readonly oldLevel: number
   /** A node that joins as a learner, in addition to `Plan.nodes`. */
   readonly readReplica: NodeId | undefined
   readonly standbyNodes: number

@@ -24,10 +24,13 @@ export function limitBandwidth({ network, nodes, plan }: World): void {
 /** A follower catches up over a full uplink. Its leader leaves only if it really is slow, and leadership settles. */
 export function expectCatchUpOverFullUplink(world: World): void {
   const { invariants, plan } = world
-  // The data would not fit, or leadership would move for another reason.
-  if (plan.swarm!.memory.size > 0 || plan.priorities.size > 0 || plan.nodes < 3) return
-  // The checks of archives and standbys read all the data after every entry, which would take too long.
-  if (world.swarm!.sites !== undefined || !replaceLeader(world)) return
+  const isSkipped =
+    plan.nodes < 3 ||
+    world.excuse('too little memory for large values', plan.swarm!.memory.size > 0) ||
+    world.excuse('priorities move the leader', plan.priorities.size > 0) ||
+    world.excuse('large values beside an archive or standby', world.swarm!.sites !== undefined)
+  if (isSkipped || !replaceLeader(world)) return
+  world.checked('catching up over a full uplink')
   const rng = Rng.of(plan.seed, 'full uplink')
   const laggard = rng.pick(world.nodes.filter(({ id }) => id !== world.leader))
   fillWithout(world, laggard)
@@ -38,7 +41,7 @@ export function expectCatchUpOverFullUplink(world: World): void {
   const undo = slowDown(world, leader, 'roundTripMs', isSlow ? 120 : 0)
 
   if (!writeUntil(world, LIMIT_MS, () => (laggard.replica?.applied.index ?? 0) >= committedIndex))
-    world.broken('full uplink', `${laggard.id} did not catch up`)
+    world.broken('full uplink', `${laggard.id} did not catch up within ${LIMIT_MS} ms`)
   settle(world, isSlow ? leader : undefined)
   const handovers = invariants.leaders.size - terms
   if (handovers > Number(isSlow))

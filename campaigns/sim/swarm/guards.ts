@@ -45,8 +45,6 @@ const MAX_UNREPORTED = 3
 
 /** Records which guards trip, and checks that each is entitled to and that the node's status says so. */
 export class GuardChecks {
-  /** The guards that refused a request, and the conditions that nodes reported. */
-  readonly tripped = new Set<string>()
   readonly #world: WorldView
   readonly #unreported = new Map<Guard, { readonly count: number; readonly at: number }>()
 
@@ -59,16 +57,18 @@ export class GuardChecks {
     const guard = GUARDS.find(({ pattern }) => pattern.test(`${reason ?? code} ${message}`))
     if (guard === undefined) return
     const world = this.#world
-    this.tripped.add(`refusals: ${guard.name}`)
+    world.traits.add(`refusals: ${guard.name}`)
     const { readReplica } = world.plan.swarm!
     if (message.startsWith('low on') && readReplica !== undefined && message.includes(readReplica))
       world.broken('read replicas', `${node.id} refused a write because of a read replica: ${message}`)
     if (guard.conditions.length === 0 || !node.up) return
+    world.checked('reporting refusals')
     const { now } = world.events
     const { count = 0, at = -Infinity } = this.#unreported.get(guard) ?? {}
     if (node.conditions.some(({ kind }) => guard.conditions.includes(kind))) this.#unreported.delete(guard)
     else if (now - at >= 1000) this.#unreported.set(guard, { count: count + 1, at: now })
     if (this.#unreported.get(guard)?.count === MAX_UNREPORTED)
       world.broken('honesty', `the status of ${node.id} does not say that it refuses requests: ${message}`)
+    else world.excuse('a refusal outlives its cause', this.#unreported.has(guard))
   }
 }

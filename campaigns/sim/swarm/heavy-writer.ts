@@ -1,5 +1,4 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
-import { DEFAULT_TTL_MS } from '../../../src/client/locks/queue.ts'
 import { BalsaError } from '../../../src/common/errors.ts'
 import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
@@ -36,11 +35,7 @@ export class HeavyWriters {
   }
 
   expectLocksKept(): void {
-    const { plan, swarm } = this.#world
-    // In some runs, even a lock's renewals go through the log, which in reality only leases of minutes do.
-    if (plan.limits.longLeaseMs <= DEFAULT_TTL_MS) return
-    // The checks of archives and standbys would take too long with so much data.
-    if (swarm!.sites !== undefined) return
+    this.#world.checked('locks beside heavy writers')
     this.#phase.run(
       () => this.#run(),
       (what) => this.#fail(what),
@@ -67,17 +62,17 @@ export class HeavyWriters {
       Array.from({ length: IN_FLIGHT_BYTES / value.length }, () => this.#keepWriting(writer, value)),
     )
     // The manual's promise leaves room for one snapshot. With a real log, no follower would need any so soon.
-    let isPromised = true
+    let maxSnapshots = 0
     for (let ms = 0; ms < LOAD_MS; ms += SAMPLE_MS) {
       await phase.process.sleep(SAMPLE_MS)
-      isPromised &&= this.#snapshotsInFlight() <= 1
+      maxSnapshots = Math.max(maxSnapshots, this.#snapshotsInFlight())
     }
     this.#isWriting = false
     await Promise.all(loads)
     for (const { aborted, reason } of signals)
-      if (aborted && isPromised) this.#fail(`writes of ${value.length} bytes cost a lock: ${String(reason)}`)
+      if (aborted && !this.#world.excuse('two snapshots share the uplink', maxSnapshots > 1))
+        this.#fail(`writes of ${value.length} bytes cost a lock: ${String(reason)}`)
     if (this.#writes === 0) this.#fail(`no write of ${value.length} bytes got a response`)
-    if (isPromised) this.#world.countRequest('locks kept beside heavy writers')
     // The majority may have had the leader's uplink to itself, and each of the others needs it for as long.
     phase.begin('catching up after large writes', ids.length * LOAD_MS + STEP_MS)
     const { committedIndex } = invariants

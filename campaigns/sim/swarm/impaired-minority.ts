@@ -83,6 +83,7 @@ export class ImpairedMinority {
   }
 
   expectProgress(): void {
+    this.#world.checked('an impaired minority')
     this.#phase.run(
       () => this.#run(),
       (what) => this.#fail(what),
@@ -125,11 +126,11 @@ export class ImpairedMinority {
     await Promise.all(readers.map((reader) => this.#awaitCurrentReads(reader, value)))
     this.#phase.begin("an operator's call", boundMs)
     await this.#callAsOperator(false)
-    // Behind a load balancer, a write relies on HTTP/2's handshake, which is not simulated.
-    if (this.#balancer === undefined) await this.#callAsOperator(true)
+    if (!world.excuse("an operator's write behind a balancer", this.#balancer !== undefined))
+      await this.#callAsOperator(true)
 
     for (const [id, impairment] of this.#victims) {
-      if (SILENT.includes(impairment)) continue
+      if (world.excuse('a silent node holds stock clients', SILENT.includes(impairment))) continue
       this.#phase.begin(`a write by etcd's client, or its refusal, at ${id}`, PROGRESS_MS)
       while (!(await this.#servesOrMovesEtcdClient(id))) await this.#phase.process.sleep(100)
     }

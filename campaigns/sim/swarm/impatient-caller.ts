@@ -7,7 +7,7 @@ import { clientAddress } from '../engine/addresses.ts'
 import { CLIENT_STALL_TIMEOUT_MS } from '../engine/network.ts'
 import { callOver } from '../engine/unary.ts'
 import { Contender } from '../locks/contender.ts'
-import type { SimulatedNode } from '../node.ts'
+import { mayLackWriteTags, type SimulatedNode } from '../node.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 
 /** Longer than any run, so that no expiry hides a key that was left behind. */
@@ -62,6 +62,7 @@ export class ImpatientCaller extends Contender {
       if (code !== status.DEADLINE_EXCEEDED)
         return void this.world.writeAsRoot({ type: 'delete', key: Buffer.from(key) })
       this.count('service calls expired')
+      this.world.checked('canceled lock calls')
       this.#abandoned.set(key, mayStay)
       // The planned faults rarely strike while the call's write is still in flight.
       const { isInjectingFaults, leader, network } = this.world
@@ -104,12 +105,18 @@ export class ImpatientCaller extends Contender {
     })
   }
 
-  /** Returns a test of whether the node has since stopped or loaded a snapshot, or may have had a leader of 0.3.0. */
+  /** Returns a test of whether the key of a call that is made now may stay. */
   #watch(node: SimulatedNode): () => boolean {
+    const { world } = this
     const { replica } = node
-    if (replica === undefined || this.world.nodes.some(({ isOld }) => isOld)) return () => true
-    const { machine } = replica
-    return () => node.replica !== replica || replica.machine !== machine
+    const machine = replica?.machine
+    const lacksTags = mayLackWriteTags(world.nodes)
+    return () =>
+      world.excuse('the leader may lack tags of writes', lacksTags) ||
+      world.excuse(
+        'the node stopped before the cleanup',
+        !replica || node.replica !== replica || replica.machine !== machine,
+      )
   }
 
   #exists(key: string): boolean {

@@ -23,7 +23,7 @@ export class JobBoard {
 
   constructor(world: WorldView) {
     this.#world = world
-    this.election = new WatchedLock(`${UNTRACKED_PREFIX}election`, (rule, what) => world.broken(rule, what))
+    this.election = new WatchedLock(`${UNTRACKED_PREFIX}election`, world)
     this.lastJob = new WatchedJob(world, `${JOB_PREFIX}last`)
   }
 

@@ -11,7 +11,7 @@ export const STEP_MS = 30_000
 export class LatePhase {
   readonly process: Process
   readonly #world: World
-  #step = { what: '', deadline: 0 }
+  #step = { what: '', limitMs: 0, deadline: 0 }
 
   constructor(world: World, host: string) {
     this.#world = world
@@ -30,7 +30,7 @@ export class LatePhase {
       )
     runMicrotasks()
     world.until(Infinity, () => isDone || world.events.now > this.#step.deadline)
-    if (!isDone) fail(`${this.#step.what} took too long`)
+    if (!isDone) fail(`${this.#step.what} took over ${Math.round(this.#step.limitMs)} ms`)
   }
 
   /** Many runs allow so few sessions, or such short ones, that a call can fail even in a healthy cluster. */
@@ -50,7 +50,7 @@ export class LatePhase {
   }
 
   begin(what: string, limitMs: number): void {
-    this.#step = { what, deadline: this.#world.events.now + limitMs }
+    this.#step = { what, limitMs, deadline: this.#world.events.now + limitMs }
   }
 
   /** The operator's remedies for low memory would restart healthy nodes, or delete the keys. */

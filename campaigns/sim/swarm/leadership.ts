@@ -24,11 +24,12 @@ export function expectSlowLeaderToLeave(world: World): void {
   const { voters } = world.invariants.shadows.get(slow)!.configuration
   if (voters.length < 3) return
   const priorityOf = (id: string): number => plan.priorities.get(id) ?? 1
-  const mustLeave = voters.some((id) => id !== slow && priorityOf(id) >= priorityOf(slow))
+  const hasSuccessor = voters.some((id) => id !== slow && priorityOf(id) >= priorityOf(slow))
+  const mustLeave = !world.excuse('the slow leader has the highest priority', !hasSuccessor)
   const aspect = Rng.of(plan.seed, 'slow leader').pick(['roundTripMs', 'syncMs'] as const)
   const undo = slowDown(world, slow, aspect, aspect === 'syncMs' ? 140 : 180)
-  if (settle(world, mustLeave ? slow : undefined))
-    world.countRequest(mustLeave ? 'slow leaders replaced' : 'slow leaders kept by priority')
+  world.checked('replacing a slow leader')
+  settle(world, mustLeave ? slow : undefined)
   undo()
 }
 
@@ -39,12 +40,12 @@ export function replaceLeader(world: World): boolean {
   world.leaderNode?.replica?.leadership.transferTo(undefined, false).catch(() => {})
   writeUntil(world, 3 * world.plan.electionMs, () => false)
   const hasLeader = writeUntil(world, LIMIT_MS, () => world.leader !== undefined)
-  if (!hasLeader) world.broken('liveness', 'no leader')
+  if (!hasLeader) world.broken('election', `no leader was elected within ${LIMIT_MS} ms`)
   return hasLeader
 }
 
 /** Expects leadership to settle, but not at the slow node. */
-export function settle(world: World, slow: NodeId | undefined): boolean {
+export function settle(world: World, slow: NodeId | undefined): void {
   const { events } = world
   let last = { leaders: 0, at: 0 }
   const isSettled = writeUntil(world, LIMIT_MS, () => {
@@ -52,10 +53,14 @@ export function settle(world: World, slow: NodeId | undefined): boolean {
     if (leaders !== last.leaders) last = { leaders, at: events.now }
     return events.now - last.at >= SETTLED_MS && (slow === undefined || world.leader !== slow)
   })
-  if (isSettled) return true
-  if (events.now - last.at < SETTLED_MS) world.broken('liveness', 'leadership does not settle')
-  else world.broken('liveness', `${slow} stays the leader, although it is far slower than the others`)
-  return false
+  if (isSettled) return
+  if (events.now - last.at < SETTLED_MS)
+    world.broken('liveness', `leadership did not settle within ${LIMIT_MS} ms`)
+  else
+    world.broken(
+      'liveness',
+      `${slow} still leads after ${LIMIT_MS} ms, although it is far slower than the others`,
+    )
 }
 
 /** Disks are measured only while there are writes. */

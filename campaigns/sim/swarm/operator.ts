@@ -9,7 +9,6 @@ import type { SimulatedNode } from '../node.ts'
 import { createClient } from '../workload/library.ts'
 import type { WorldView } from '../world-view.ts'
 import { AMPLE_MEMORY } from './features.ts'
-import type { GuardChecks } from './guards.ts'
 import type { SwarmSites } from './sites.ts'
 
 const POLL_MS = 500
@@ -32,8 +31,9 @@ export class SwarmOperator {
   mayDeleteKeys = false
   /** Until this is set, a low disk gets more space only if it blocks all writes, or a repair. */
   freesAllDisks = false
+  /** The end of the last poll interval in which it had a remedy to apply. */
+  remedyUntil = 0
   readonly #world: WorldView
-  readonly #guards: GuardChecks
   readonly #sites: SwarmSites | undefined
   readonly #process: Process
   readonly #client: BalsaClient
@@ -42,9 +42,8 @@ export class SwarmOperator {
   #fruitlessPolls = 0
   #blockedRepairPolls = 0
 
-  constructor(world: WorldView, guards: GuardChecks, sites: SwarmSites | undefined) {
+  constructor(world: WorldView, sites: SwarmSites | undefined) {
     this.#world = world
-    this.#guards = guards
     this.#sites = sites
     this.#process = new Process('operator', world.events)
     this.#client = createClient(this.#process, world, world.ids, Rng.of(world.plan.seed, 'operator'))
@@ -80,17 +79,24 @@ export class SwarmOperator {
       if (this.#world.isInjectingFaults) continue
       this.#freeDisks(own('disk low'), standby('disk low'))
       this.#unblockRepair(own('connected'), own('disk low'))
+      const isLowOnMemory = own('memory low').length + standby('memory low').length > 0
+      if (isLowOnMemory || this.#blockedRepairPolls > 0) this.#hasRemedy()
       this.#relieveStandby(standby('memory low'))
       await this.#relieve(own('memory low')).catch((error: unknown) => {
         if (!(error instanceof BalsaError)) throw error
       })
+      if (isLowOnMemory) this.#hasRemedy()
     }
+  }
+
+  #hasRemedy(): void {
+    this.remedyUntil = this.#world.events.now + POLL_MS
   }
 
   /** Returns a function that lists the nodes with a condition. */
   #survey(nodes: readonly SimulatedNode[], title: string): (kind: ConditionKind) => SimulatedNode[] {
     const kinds = nodes.map(({ conditions }) => conditions.map(({ kind }) => kind))
-    for (const kind of kinds.flat()) this.#guards.tripped.add(`${title}: ${kind}`)
+    for (const kind of kinds.flat()) this.#world.traits.add(`${title}: ${kind}`)
     return (kind) => nodes.filter((_, i) => kinds[i]!.includes(kind))
   }
 
@@ -123,6 +129,7 @@ export class SwarmOperator {
 
   #freeDisk({ disk, id }: SimulatedNode): void {
     this.#note(`frees space on ${id}`)
+    this.#hasRemedy()
     disk.behavior.freeBytes = AMPLE_SPACE
   }
 

@@ -4,9 +4,19 @@ import type { RetentionPolicy } from '../../../src/kv/history/retention.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { MIB } from '../../../src/common/units.ts'
 import { Rng } from '../engine/rng.ts'
-import { ALL_FAULTS, DEFAULT_SELF_REPAIR, type Plan, planOf, type PlanOptions } from '../plan.ts'
+import {
+  ALL_FAULTS,
+  busyShareOf,
+  DEFAULT_SELF_REPAIR,
+  oldReleaseOf,
+  type Plan,
+  planOf,
+  type PlanOptions,
+  timeoutsOf,
+} from '../plan.ts'
 import { featureFaultsOf, SWARM_FAULTS } from './faults.ts'
 import { FEATURES, type Feature, STANDBY_SITE, AMPLE_MEMORY } from './features.ts'
+import { KV_LIMITS } from '../../../src/kv/limits.ts'
 
 /** The default options of `npm run campaign -- sim`. */
 export const DEFAULT_SWARM: PlanOptions = Object.freeze({
@@ -42,16 +52,21 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
   const hasLeases = base.leaseHolders + base.lockTakers > 0
   const faults = [...base.faults, ...featureFaultsOf(seed, features, troubleMs, options)]
   const old = has('mixed-releases') ? rng.shuffled(voters).filter((_, i) => i === 0 || rng.chance(0.6)) : []
-  // Heartbeats and ticks would otherwise dominate the run time.
+  const needsEtcdRules = selfRepair || has('standby') || has('read-replicas')
+  const oldRelease = oldReleaseOf(seed, options, needsEtcdRules ? Level.EtcdRules : Level.First)
   const heartbeatMs = rng.pick([100, 250, 250, 250])
   return {
     ...base,
-    heartbeatMs,
-    electionMs: heartbeatMs * rng.pick([3, 4]),
+    ...timeoutsOf(seed, { heartbeatMs, electionMs: heartbeatMs * rng.pick([3, 4]) }),
+    // Heavy writers need locks whose renewals bypass the log, as they do in reality.
+    limits: has('bandwidth') ? { ...base.limits, longLeaseMs: KV_LIMITS.longLeaseMs } : base.limits,
+    hasGuardedPuts: Rng.of(seed, 'guarded puts').chance(0.5),
+    busyShare: busyShareOf(seed),
     minResponses: 60,
     history: has('history-limits') ? historyOf(rng) : defaultHistory(),
     priorities: new Map(has('priorities') ? voters.map((id) => [id, rng.below(3)]) : []),
     upgrades: new Map(old.map((id) => [id, rng.between(0, troubleMs)])),
+    oldRelease,
     faults: faults
       .map((fault, number) => ({ ...fault, number }))
       .filter(({ number }) => only?.includes(number) ?? true),
@@ -62,16 +77,13 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
     },
     swarm: {
       features,
-      oldLevel:
-        selfRepair || has('standby') || has('read-replicas') || rng.chance(0.5)
-          ? Level.EtcdRules
-          : Level.First,
       readReplica,
       standbyNodes,
       taskRunners: has('jobs') ? ['t2', 't3'] : [],
       serviceCaller: has('jobs') ? 't4' : undefined,
-      // They have their tokens from the start, which no older release accepts.
-      hasIssuer: !has('mixed-releases') && Rng.of(seed, 'issuer').chance(0.5),
+      // They have their tokens from the start, so every release of the run must accept them.
+      hasIssuer:
+        (old.length === 0 || oldRelease.level >= Level.Issuers) && Rng.of(seed, 'issuer').chance(0.5),
       // Tokens and the archive's retention require clocks that are in sync.
       hasSkew: !has('access-control') && !has('archive') && Rng.of(seed, 'skew').chance(0.8),
       memory: has('low-memory') ? memoryOf(rng, voters, readReplica, standbyNodes) : new Map(),

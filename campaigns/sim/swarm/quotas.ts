@@ -28,6 +28,8 @@ type Effect = readonly [key: string, value: string | undefined]
  * also sets rate limits, under which all other checks must still hold.
  */
 export class SimulatedQuotas {
+  /** When the last rate limit was removed; Infinity while there is one. */
+  rateLimitedUntil = -Infinity
   readonly #world: WorldView
   readonly #rng: Rng
   readonly #values = new Map<string, string>()
@@ -40,7 +42,6 @@ export class SimulatedQuotas {
   /** The refused commands, by session and sequence number. */
   readonly #refused = new Set<string>()
   #effects: Effect[] = []
-  #hasRateLimit = false
 
   constructor(world: WorldView) {
     this.#world = world
@@ -49,6 +50,10 @@ export class SimulatedQuotas {
 
   get count(): number {
     return this.#quotas.size + Number(this.#hasRateLimit)
+  }
+
+  get #hasRateLimit(): boolean {
+    return this.rateLimitedUntil === Infinity
   }
 
   start(): void {
@@ -120,10 +125,11 @@ export class SimulatedQuotas {
     const command = kind === EntryKind.Command ? decodeCommand(data) : undefined
     const mayBePromised = kind === EntryKind.Recovery || command?.fast === true
     for (const [prefix, { quota, since }] of this.#quotas) {
-      // A fast write that was sent before the quota took effect may have been acknowledged already.
       const isExempt = ([, value]: Effect): boolean =>
         mayBePromised && value !== undefined && this.#sentAfter.get(value)! < since
-      if (this.#exceeds(prefix, quota, effects) && !effects.some(isExempt))
+      this.#world.checked('quotas')
+      if (!this.#exceeds(prefix, quota, effects)) continue
+      if (!this.#world.excuse('a fast write predates the quota', effects.some(isExempt)))
         this.#world.broken('quotas', `entry ${index} took "${prefix}" over its quota of entry ${since}`)
     }
     if (command !== undefined && 'code' in result && result.reason === 'QUOTA_EXCEEDED')
@@ -140,7 +146,7 @@ export class SimulatedQuotas {
       this.#world.countRequest('quota changes')
     }
     if (operation?.type === 'rights' && operation.rateLimit !== undefined) {
-      this.#hasRateLimit = operation.action === 'setRateLimit'
+      this.rateLimitedUntil = operation.action === 'setRateLimit' ? Infinity : this.#world.events.now
       this.#world.countRequest('rate limit changes')
     }
     const prefixes = [...this.#quotas.keys()].sort()
@@ -150,12 +156,12 @@ export class SimulatedQuotas {
   }
 
   #checkRefusal(index: LogIndex, { session, sequence, operation }: Command): void {
-    // A retry gets the result of its first attempt, even if the write would fit by now.
-    if (this.#refused.has(`${session}/${sequence}`)) return
+    if (this.#world.excuse('a retry gets its first refusal', this.#refused.has(`${session}/${sequence}`)))
+      return
     if (session !== 0) this.#refused.add(`${session}/${sequence}`)
     this.#world.countRequest('writes over a quota')
     const effects = effectsIn(operation)
-    if (effects === undefined) return
+    if (effects === undefined) return void this.#world.excuse('a refusal depends on the state')
     if (![...this.#quotas].some(([prefix, { quota }]) => this.#exceeds(prefix, quota, effects)))
       this.#world.broken('quotas', `entry ${index} was refused, although it exceeds no quota`)
   }

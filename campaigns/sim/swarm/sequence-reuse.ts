@@ -61,11 +61,15 @@ export class SequenceReuse {
     }
     const text = JSON.stringify(operation)
     const first = this.#first.get(name)
+    if (first !== undefined) world.checked('reused sequence numbers')
     if (isRefused) {
       world.countRequest('reused sequence numbers refused')
       if (first?.text === text) world.broken('no false failure', `a retry of ${name} was refused as reused`)
     } else if (first === undefined) this.#first.set(name, { text, featureLevel })
-    else if (first.text !== text && first.featureLevel >= Level.WriteChecksums)
+    else if (
+      first.text !== text &&
+      !world.excuse('a write has no checksum', first.featureLevel < Level.WriteChecksums)
+    )
       world.broken('acknowledged writes', `${name} got the response to another write`)
   }
 

@@ -12,11 +12,12 @@ import { CLIENT_STALL_TIMEOUT_MS } from '../engine/network.ts'
 import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
 import { callOver } from '../engine/unary.ts'
-import type { SimulatedNode } from '../node.ts'
+import { mayLackWriteTags, type SimulatedNode } from '../node.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import { etcdLeaseGrant, forBalsa, forEtcd, kvWrite, type Translation } from '../workload/unary-apis.ts'
 import type { WorldView } from '../world-view.ts'
-import { NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
+import { Level } from '../../../src/kv/feature-level.ts'
+import type { Excuse } from '../checks.ts'
 
 const KEY = `${UNTRACKED_PREFIX}once`
 const COUNTER = Buffer.from(`${UNTRACKED_PREFIX}once counted`)
@@ -104,7 +105,7 @@ export class SessionlessWrites {
   burst(withinMs: number, survivors: readonly SimulatedNode[] = []): void {
     // On a narrow link, the copies of two large writes can take longer than any call waits.
     const needsRoom = survivors.length > 0 && this.#world.plan.swarm!.features.has('bandwidth')
-    const kinds = needsRoom ? SMALL_KINDS : ALL_KINDS
+    const kinds = this.#world.excuse('small writes on a narrow link', needsRoom) ? SMALL_KINDS : ALL_KINDS
     for (const node of this.#world.nodes) {
       for (let i = 0; i < 3; i++) {
         this.pending++
@@ -135,13 +136,17 @@ export class SessionlessWrites {
     this.#writes.set(number, write)
     const needsLeader = !isSurvivor && rng.chance(0.2)
     const waitMs = needsLeader ? NO_LEADER_TIMEOUTS * world.plan.electionMs : LEADER_WAIT_MS
-    const mayGiveUp = this.#watch(node, isSurvivor ? Infinity : waitMs)
+    const findExcuse = this.#watch(node, isSurvivor ? Infinity : waitMs)
     // A node that catches up may be removed or stale so briefly that it has recovered when its refusal arrives.
-    let mayRefuse = needsLeader
+    let refusalExcuse: Excuse | undefined = needsLeader ? 'the call requires a leader' : undefined
     const { events, servingGuard } = node.replica ?? {}
     const subscriptions = [
-      events?.applied.observe(() => void (mayRefuse ||= servingGuard?.refusal !== undefined)),
-      events?.stale.observe((state) => void (mayRefuse ||= state !== 'current' && !isSurvivor)),
+      events?.applied.observe(() => {
+        if (servingGuard?.refusal !== undefined) refusalExcuse ??= 'the node cannot serve'
+      }),
+      events?.stale.observe((state) => {
+        if (state !== 'current' && !isSurvivor) refusalExcuse ??= 'the node is stale'
+      }),
     ]
     let isOver = false
     const end = (): void => {
@@ -149,6 +154,7 @@ export class SessionlessWrites {
       if (!isOver) this.pending--
       isOver = true
     }
+    world.checked('writes without a session')
     world.trace.note('sessionless', () => `sends ${write.name}`)
     const headers = needsLeader ? ([['hasleader', 'true']] as const) : []
     const call = callOver(this.#dial, clientAddress(node.id), path, request, headers, {
@@ -163,9 +169,11 @@ export class SessionlessWrites {
         const { isRefusal, isOutage } = classify(reason, trailers)
         if (isRefusal) write.refusal = reason.details
         this.#checkRefusal(write)
+        if (!isOutage) return
         // The node may have lacked a leader since before the call.
-        if (isOutage && !(mayRefuse && isRefusal) && !mayGiveUp())
-          world.broken('failover', `${write.name} failed needlessly: ${reason.details}`)
+        const excuse = findExcuse() ?? (isRefusal ? refusalExcuse : undefined)
+        if (excuse !== undefined) world.excuse(excuse)
+        else world.broken('failover', `${write.name} failed needlessly: ${reason.details}`)
       },
     })
     if (!rng.chance(0.15)) return
@@ -175,25 +183,27 @@ export class SessionlessWrites {
     })
   }
 
-  /** Returns a function that tells whether the node has had a reason to give up on a write that is sent now. */
-  #watch(node: SimulatedNode, waitMs: number): () => boolean {
+  /** Returns a function that finds the node's reason, if it has had one, to give up on a write that is sent now. */
+  #watch(node: SimulatedNode, waitMs: number): () => Excuse | undefined {
     const { replica } = node
-    if (replica === undefined || replica.servingGuard.refusal !== undefined) return () => true
+    if (replica === undefined || replica.servingGuard.refusal !== undefined)
+      return () => 'the node cannot serve'
+    if (mayLackWriteTags(this.#world.nodes)) return () => 'a release without tags of writes'
     // A follower may apply the new level before its leader does.
     const levels = [replica, this.#world.leaderNode?.replica ?? replica].map(
       ({ machine }) => machine.featureLevel,
     )
-    if (this.#world.nodes.some(({ isOld }) => isOld) || Math.min(...levels) < NEWEST_LEVEL) return () => true
+    if (Math.min(...levels) < Level.Counters) return () => 'a write needs a higher level'
     const { machine, scheduler } = replica
     const deadline = scheduler.clock.now() + waitMs
     const wasStale = replica.isStale
-    return () =>
-      (waitMs < Infinity && (wasStale || replica.isStale)) ||
-      node.replica !== replica ||
-      replica.isStopping ||
-      replica.machine !== machine ||
-      replica.servingGuard.refusal !== undefined ||
-      scheduler.clock.now() >= deadline
+    return () => {
+      if (node.replica !== replica || replica.isStopping || replica.machine !== machine)
+        return 'the node stopped or got a snapshot'
+      if (replica.servingGuard.refusal !== undefined) return 'the node cannot serve'
+      if (waitMs < Infinity && (wasStale || replica.isStale)) return 'the node is stale'
+      return scheduler.clock.now() >= deadline ? 'the call has waited long enough' : undefined
+    }
   }
 
   /** @param revision 0 if the response does not have that of the write */

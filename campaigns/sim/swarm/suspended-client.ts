@@ -35,6 +35,7 @@ export class SuspendedClient {
   }
 
   expectRecovery(): void {
+    this.#world.checked('a suspended client')
     this.#phase.run(
       () => this.#run(),
       (what) => this.#fail(what),
@@ -78,15 +79,16 @@ export class SuspendedClient {
     const [before, opened] = [countSessions(), world.ledger.sessions.length]
     this.#laptop.clock.skewMs += HOUR_MS
     await this.#phase.retry(() => this.#write())
-    // Further sessions may be those of other clients.
-    if (world.ledger.sessions.length === opened + 1 && countSessions() > before)
+    const added = world.ledger.sessions.length - opened
+    if (added > 0 && countSessions() > before && !world.excuse('other sessions were opened', added > 1))
       this.#fail('a stepped clock used up a session')
   }
 
   async #stepDuringWrite(): Promise<void> {
     const { defaultSessionTtlMs, maxSessions } = this.#world.plan.limits
-    // With lower limits, the cluster itself may end the session before the retry.
-    if (defaultSessionTtlMs < KV_LIMITS.defaultSessionTtlMs || maxSessions < KV_LIMITS.maxSessions) return
+    const isLimited =
+      defaultSessionTtlMs < KV_LIMITS.defaultSessionTtlMs || maxSessions < KV_LIMITS.maxSessions
+    if (this.#world.excuse('sessions are few or short', isLimited)) return
     const reconnect = this.#disconnect()
     const written = this.#writeInLiveSession('a write during a step of the clock')
     await this.#phase.process.sleep(50)

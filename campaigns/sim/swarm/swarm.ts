@@ -35,20 +35,19 @@ export class Swarm {
   readonly #expiryBound: ExpiryBound | undefined
   readonly #sequenceReuse: SequenceReuse
 
-  constructor(world: WorldView, { features, oldLevel, hasIssuer }: SwarmPlan) {
+  constructor(world: WorldView, { features, hasIssuer }: SwarmPlan) {
     const hasAny = (...wanted: readonly Parameters<typeof features.has>[0][]): boolean =>
       wanted.some((feature) => features.has(feature))
     this.access = hasAny('access-control') ? new SimulatedAccess(world, hasIssuer) : undefined
     this.tokens = this.access && new SimulatedTokens(world)
     this.setup = {
       ...DEFAULT_SETUP,
-      oldLevel,
       issuerIoOf: (process) => this.tokens?.issuer.ioOf(process),
       ...(this.access && { userOf: this.access.userOf }),
     }
     this.guards = new GuardChecks(world)
     this.sites = hasAny('archive', 'standby') ? new SwarmSites(world, this.setup) : undefined
-    this.operator = new SwarmOperator(world, this.guards, this.sites)
+    this.operator = new SwarmOperator(world, this.sites)
     this.quotas = hasAny('quotas', 'rate-limits') ? new SimulatedQuotas(world) : undefined
     this.jobs = hasAny('jobs') ? new JobBoard(world) : undefined
     this.bulkWriter = hasAny('large-deletes', 'low-memory') ? new BulkWriter(world) : undefined

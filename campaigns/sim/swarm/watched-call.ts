@@ -82,6 +82,7 @@ export class WatchedCall {
     this.ttlMs = ttlMs
     this.#startRevision = deps.world.ledger.revision
     this.#calledAt = deps.world.events.now
+    deps.world.checked('waiting for a lock')
     deps.requests.followNext(() => (this.#hasResponse = true))
   }
 
@@ -118,6 +119,7 @@ export class WatchedCall {
     if (isNamed && process.awake && own === undefined) this.#broken("its task started without the job's lock")
     const keys = own ? [key, own.key] : [key]
     const run: TaskRun = { turn, style, keys, hasAllKeys: !isNamed || own !== undefined, state: 'running' }
+    world.excuse('a task started right after a pause', !run.hasAllKeys)
     const holder = { holder: process.name, process }
     // A task that was merely told to stop still relies on its lock.
     lock.granted({ ...holder, key, token, signal: whileRunning(run, lossSignal) })
@@ -134,6 +136,10 @@ export class WatchedCall {
     run.state = isFinished ? 'finished' : 'unfinished'
     const wasTold = run.style === 'plain' ? this.#isStopped : run.turn.signal.aborted
     this.#mayRepeat = run.style !== 'marking' && (wasTold || run.thrown !== undefined)
+    world.excuse(
+      'a task was stopped or threw',
+      isFinished && this.#mayRepeat && this.target.job !== undefined,
+    )
     if (isFinished && run.turn.signal.aborted) world.countTurn(`${run.style} tasks finished despite an abort`)
     world.trace.note(process.name, () => `leaves its task under ${run.turn.key} ${run.state}`)
     for (const key of run.keys) board.keysInUse.delete(key)
@@ -178,16 +184,22 @@ export class WatchedCall {
   }
 
   #mayGiveUp({ code }: BalsaError): boolean {
+    const { access, world } = this.#deps
     switch (code) {
       case 'RESOURCE_EXHAUSTED':
-        return true
+        return world.excuse('a guard refuses the call')
       case 'INVALID_ARGUMENT':
         return this.target.job?.hadForeignValue === true
       case 'UNAUTHENTICATED':
       case 'PERMISSION_DENIED':
-        return this.#deps.access !== undefined
+        return world.excuse('the caller has lost its permission', access !== undefined)
       default:
-        return !this.#hasResponse || this.isImpatient || this.#isStopped || this.#wait.signal.aborted
+        return (
+          this.isImpatient ||
+          this.#isStopped ||
+          this.#wait.signal.aborted ||
+          world.excuse('the call has had no response', !this.#hasResponse)
+        )
     }
   }
 

@@ -37,7 +37,7 @@ export class WatchedJob {
     this.#world = world
     this.id = id
     this.recordKey = `${id}/done`
-    this.lock = new WatchedLock(id, (rule, what) => world.broken(rule, what))
+    this.lock = new WatchedLock(id, world)
   }
 
   /** True until anything has been written to the key of its record. */
@@ -60,6 +60,7 @@ export class WatchedJob {
   }
 
   started(token: number, calledAt: number): void {
+    this.#world.checked('jobs run once')
     if (calledAt > this.#settledAt)
       this.#broken(
         `it runs again with token ${token}, although its work was done ${this.#finished.size} time(s)`,
@@ -86,7 +87,8 @@ export class WatchedJob {
     const run = this.#finished.get(token)
     if (run === undefined)
       return this.#broken(`it is recorded with token ${token}, whose task did not finish`)
-    if (replaced !== undefined && !run.isOld) this.#broken(`its record overwrote the value ${replaced}`)
+    if (replaced !== undefined && !this.#world.excuse('a library of 0.3.0 overwrites a record', run.isOld))
+      this.#broken(`its record overwrote the value ${replaced}`)
     const ttlMs = this.#world.ledger.leased.ttlOf(this.recordKey)
     if (ttlMs < run.rememberMs || (ttlMs === Infinity && run.rememberMs < Infinity))
       this.#broken(`it is remembered for ${ttlMs} ms instead of ${run.rememberMs}`)

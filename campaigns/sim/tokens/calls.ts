@@ -83,10 +83,15 @@ export class TokenCalls {
     const { code, details } = await this.#call(node, path, request, `Bearer ${token.text}`)
     const call = `a ${type} at ${node} with ${this.#describe(token)}`
     world.trace.note(this.#process.name, () => `${call}: ${details}`)
+    if (wasGood) world.checked('good tokens')
     if (code === status.UNAUTHENTICATED && wasGood && model.isGood(token))
       world.broken('good tokens', `${call} was refused: ${details}`)
-    if (enforcement === undefined || enforcement !== model.enforcement) return code
     const end = wasWithdrawn() ? "the issuer's withdrawal" : ownEnd
+    if (enforcement === undefined || enforcement !== model.enforcement) {
+      world.excuse('access control was off', code === status.OK && end !== undefined)
+      return code
+    }
+    if (end !== undefined) world.checked('revoked tokens')
     if (code === status.OK && end !== undefined) world.broken('revocation', `${call} succeeded after ${end}`)
     else if (code === status.OK) world.countRequest(`tokens: ${token.kind} ones accepted`)
     else if (code === status.UNAUTHENTICATED && end !== undefined)
@@ -121,9 +126,12 @@ export class TokenCalls {
     const [world, model] = [this.#world, this.#model]
     const { issuerKey, kind, revocations } = token
     const call = `a watch at ${node} with ${this.#describe(token)}`
-    // Only a signed token shows a node that it is behind.
     const mayBeUnknown = kind === 'old' || (kind === 'external' && model.wasIssuerLate)
-    if (error?.code === 'UNAUTHENTICATED' && model.isGood(token) && !mayBeUnknown)
+    if (
+      error?.code === 'UNAUTHENTICATED' &&
+      model.isGood(token) &&
+      !world.excuse('a node does not know the token yet', mayBeUnknown)
+    )
       world.broken('good tokens', `${call} was refused: ${error.message}`)
     const delivered = events.at(-1)?.entry.modRevision ?? 0
     if (delivered <= (model.enforcement?.revision ?? Infinity)) return

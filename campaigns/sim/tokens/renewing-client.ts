@@ -65,7 +65,9 @@ export class RenewingClient {
           this.#deliveredRevision = change.revision
         }
       } catch (error) {
-        const isAllowed = error instanceof CompactedError || (refusesToken(error) && !this.mustKeepWatching)
+        const isAllowed =
+          error instanceof CompactedError ||
+          world.excuse('the client has no good token', refusesToken(error) && !this.mustKeepWatching)
         if (!isAllowed) world.broken('watches', `the watch of ${this.#process.name} failed: ${String(error)}`)
       }
     }

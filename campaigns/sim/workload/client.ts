@@ -5,24 +5,31 @@ import { Process } from '../engine/process.ts'
 import type { WorldView } from '../world-view.ts'
 import { Arrivals } from './arrivals.ts'
 import { createClient } from './library.ts'
-import { sendRequest, isFast, type ClientRequest, type Condition, type Outcome } from './operation.ts'
+import {
+  sendRequest,
+  isFast,
+  type ClientRequest,
+  type Condition,
+  type KeyCondition,
+  type Outcome,
+} from './operation.ts'
+import type { Settings } from '../settings.ts'
 
 /** The share of puts with a large value, in runs that have them. */
 const LARGE_SHARE = 0.05
 
 /** How far an operation may overrun its deadline, since the library's timers are coarse. */
-const DEADLINE_SLACK_MS = 250
+export const DEADLINE_SLACK_MS = 250
 
 /** The fraction of eligible writes that are sent as fast writes. */
 const FAST_SHARE = 0.6
-
-/** An upper bound on the number of pages in a scan. */
-const MAX_SCAN_PAGES = 500
 
 /** A client of the cluster: the real library, shared by a few workers that each send one request at a time. */
 export class SimulatedClient {
   readonly name: string
   readonly process: Process
+  /** The number of entries that its scans have received. */
+  scannedEntries = 0
   readonly #world: WorldView
   readonly #client: BalsaClient
   /** The last value and revision seen for each key, used to build conditions that are likely to hold. */
@@ -107,25 +114,41 @@ export class SimulatedClient {
       if (this.#stopped) return
       const request = this.#choose(rng, `${name}-${number}`)
       const startedAt = events.now
-      const pausedBefore = this.#pausedMs
+      const expectProgress = this.#startDeadline(`${name}: ${request.type}`)
       const before = this.#world.ledger.now
       this.#world.sending(request)
       this.#working++
-      const outcome = await sendRequest(this.#client, request)
+      const outcome = await sendRequest(this.#client, request, () => {
+        this.scannedEntries++
+        expectProgress()
+      })
       this.#working--
       const endedAt = events.now
-      const elapsedMs = endedAt - startedAt - (this.#pausedMs - pausedBefore)
       this.#world.ended(
         { process: `${name}/${generation}`, request, outcome, startedAt, ended: endedAt },
         before,
       )
-      // Each page of a scan gets the full operation timeout.
-      const maxMs = (plan.timeoutMs + DEADLINE_SLACK_MS) * (request.type === 'scan' ? MAX_SCAN_PAGES : 1)
-      if (elapsedMs > maxMs) {
-        this.#world.broken('operations end', `${name}: ${request.type} took ${Math.round(elapsedMs)} ms`)
-      }
+      expectProgress()
       if (outcome.type === 'unknown') generation++
       if (outcome.type === 'ok') this.#learn(request, outcome.response)
+    }
+  }
+
+  /** Returns a function to call after each page of a scan, and when an operation ends. Pauses do not count. */
+  #startDeadline(what: string): () => void {
+    const world = this.#world
+    const activeMs = (): number => world.events.now - this.#pausedMs
+    const limitMs = world.plan.timeoutMs + DEADLINE_SLACK_MS
+    let page = { since: activeMs(), requestedAt: world.events.now, isFirst: true }
+    return () => {
+      const elapsedMs = activeMs() - page.since
+      const mayWait = !page.isFirst && world.rateLimitedUntil >= page.requestedAt
+      if (elapsedMs > limitMs && !world.excuse('a scan waits for a rate limit', mayWait))
+        world.broken(
+          'ending operations',
+          `${what} took ${Math.round(elapsedMs)} ms, with a limit of ${limitMs} ms`,
+        )
+      page = { since: activeMs(), requestedAt: world.events.now, isFirst: false }
     }
   }
 
@@ -135,6 +158,11 @@ export class SimulatedClient {
 
   #choose(rng: Rng, value: string): ClientRequest {
     const request = this.#chooseAny(rng, value)
+    if (request.type === 'transaction')
+      return {
+        ...request,
+        also: furtherConditions(this.#world.plan, rng, (key) => this.#condition(rng, key)),
+      }
     if (request.type === 'put' && this.#world.plan.hasLargeValues && rng.chance(LARGE_SHARE))
       return { ...request, value: value.padEnd(SHARED_BYTES + rng.below(1024), ` ${value}`) }
     const mayBeFast = request.type === 'put' || request.type === 'putMany' || request.type === 'delete'
@@ -235,6 +263,17 @@ export function transientKeyRequest(transientKeys: string[], rng: Rng, value: st
   const key = `passing ${value}`
   transientKeys.push(key)
   return { type: 'put', key, value }
+}
+
+/** In some runs, half of the transactions have up to three more conditions, some of them on the same key. */
+export function furtherConditions(
+  { hasSeveralConditions, keys }: Settings,
+  rng: Rng,
+  conditionOn: (key: string) => Condition,
+): KeyCondition[] | undefined {
+  if (!hasSeveralConditions || rng.chance(0.5)) return undefined
+  const chosen = Array.from({ length: rng.pick([1, 1, 2, 3]) }, () => `k${rng.below(keys)}`)
+  return chosen.map((key) => ({ key, expected: conditionOn(key) }))
 }
 
 /** One of the last `count` revisions. */

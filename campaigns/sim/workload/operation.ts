@@ -5,6 +5,11 @@ import { BalsaError } from '../../../src/common/errors.ts'
 export type Condition =
   { readonly value: string } | { readonly modRevision: number } | { readonly absent: true }
 
+export interface KeyCondition {
+  readonly key: string
+  readonly expected: Condition
+}
+
 /** Keys with this prefix are left out of the history. The clients that write them check their own results. */
 export const UNTRACKED_PREFIX = 'apart '
 
@@ -37,6 +42,8 @@ export type ClientRequest =
       readonly key: string
       readonly expected: Condition
       readonly value: string
+      /** Further conditions, all of which must hold too. */
+      readonly also?: readonly KeyCondition[] | undefined
       /** Without it, the put is the only step. */
       readonly prefix?: string
     }
@@ -93,6 +100,13 @@ export function isFast(request: ClientRequest): boolean {
   return 'fast' in request && request.fast === true
 }
 
+/** The conditions of a comparison or a transaction, starting with that on its own key. */
+export function conditionsOf(
+  request: KeyCondition & { readonly also?: readonly KeyCondition[] | undefined },
+): KeyCondition[] {
+  return [request, ...(request.also ?? [])]
+}
+
 /** True unless the request is read-only. */
 export function isWrite({ type }: ClientRequest): boolean {
   return type !== 'get' && type !== 'scan'
@@ -101,10 +115,18 @@ export function isWrite({ type }: ClientRequest): boolean {
 /** The response to a fast write. */
 const FAST_WRITE_RESPONSE: ClientResponse = Object.freeze({ revision: 0 })
 
-/** Sends a request through a client and returns its outcome. */
-export async function sendRequest(client: BalsaClient, request: ClientRequest): Promise<Outcome> {
+/**
+ * Sends a request through a client and returns its outcome.
+ *
+ * @param onEntry called for each entry of a scan
+ */
+export async function sendRequest(
+  client: BalsaClient,
+  request: ClientRequest,
+  onEntry = (): void => {},
+): Promise<Outcome> {
   try {
-    return { type: 'ok', response: await responseOf(client, request) }
+    return { type: 'ok', response: await responseOf(client, request, onEntry) }
   } catch (error) {
     if (!(error instanceof BalsaError)) throw error
     const { outcomeUnknown, code, message } = error
@@ -112,7 +134,11 @@ export async function sendRequest(client: BalsaClient, request: ClientRequest): 
   }
 }
 
-async function responseOf(client: BalsaClient, request: ClientRequest): Promise<ClientResponse> {
+async function responseOf(
+  client: BalsaClient,
+  request: ClientRequest,
+  onEntry: () => void,
+): Promise<ClientResponse> {
   switch (request.type) {
     case 'put': {
       if (request.fast)
@@ -142,9 +168,11 @@ async function responseOf(client: BalsaClient, request: ClientRequest): Promise<
       return { revision, entries: entries.map(toObserved) }
     }
     case 'transaction': {
-      const { key, expected, value, prefix } = request
+      const { key, value, prefix } = request
       const { revision, succeeded, results } = await client.transaction({
-        if: ['absent' in expected ? { key, exists: false } : { key, ...expected }],
+        if: conditionsOf(request).map(({ key, expected }) =>
+          'absent' in expected ? { key, exists: false } : { key, ...expected },
+        ),
         then:
           prefix === undefined
             ? [{ put: key, value }]
@@ -170,7 +198,10 @@ async function responseOf(client: BalsaClient, request: ClientRequest): Promise<
       const consistency = underLease ? 'lease' : 'linearizable'
       const scan = client.scan({ prefix }, { pageSize, consistency })
       const found: Entry[] = []
-      for await (const entry of scan) found.push(entry)
+      for await (const entry of scan) {
+        found.push(entry)
+        onEntry()
+      }
       const keys = found.map(nameOf)
       return { revision: scan.revision!, keys, entries: found.map(toObserved) }
     }

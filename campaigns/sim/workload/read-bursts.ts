@@ -14,6 +14,7 @@ const BURST_PAUSE_MS = 2500
  * rarely overlap enough to be pipelined. They are not part of the history: the invariants check their read indexes.
  */
 export class ReadBursts {
+  hasStarted = false
   readonly #world: World
   /** For each read without a response, whether its process still runs. */
   readonly #pending = new Set<() => boolean>()
@@ -42,6 +43,7 @@ export class ReadBursts {
     if (store === undefined) return
     const isRunning = (): boolean => node.store === store
     const end = (): void => void this.#pending.delete(isRunning)
+    this.hasStarted = true
     this.#pending.add(isRunning)
     const body = { keys: [Buffer.from('k0')], consistency: 'linearizable', revision: 0 } as const
     store.read({ body, succeed: end, fail: end })

@@ -8,7 +8,13 @@ import { WHOLE_RANGE } from '../../../src/wire/keys/range.ts'
 import type { ReadRequest } from '../../../src/wire/keys/reads.ts'
 import type { KeyEntry, Operation } from '../../../src/wire/types.ts'
 import { commandOf, NO_SESSION } from '../../../src/wire/unary/header.ts'
-import type { ClientResponse, ClientRequest, Condition, ObservedEntry } from './operation.ts'
+import {
+  type ClientResponse,
+  type ClientRequest,
+  type Condition,
+  type ObservedEntry,
+  conditionsOf,
+} from './operation.ts'
 
 /** An operation expressed as a single unary call, without a session. */
 export interface Translation {
@@ -143,7 +149,7 @@ export function forEtcd(op: ClientRequest): Translation {
       const put = { request_put: { key, value: bytes(op.value) } }
       const range = op.prefix === undefined ? undefined : rangeOf(op.prefix)
       const request = {
-        compare: [{ key, ...comparisonOf(op.expected) }],
+        compare: conditionsOf(op).map((each) => ({ key: bytes(each.key), ...comparisonOf(each.expected) })),
         success:
           range === undefined
             ? [put]

@@ -8,7 +8,7 @@ import { Process } from '../engine/process.ts'
 import { callOver } from '../engine/unary.ts'
 import type { SimulatedNode } from '../node.ts'
 import type { WorldView } from '../world-view.ts'
-import { transientKeyRequest } from './client.ts'
+import { furtherConditions, transientKeyRequest } from './client.ts'
 import { type ClientRequest, type Condition, isWrite, type Outcome } from './operation.ts'
 import { forBalsa, forEtcd, type Translation } from './unary-apis.ts'
 import { refusalFor } from '../../../src/wire/errors/error-detail.ts'
@@ -140,10 +140,11 @@ export class UnaryClient {
     if (roll < 36) return { type: 'delete', key }
     if (roll < 50) {
       if (!isEtcd) return { type: 'putMany', puts: keys.map((each, i) => [each, `${value}/${i}`]) }
+      const also = furtherConditions(plan, rng, (each) => this.#condition(rng, each))
       if (roll < 43 && plan.hasGuardedPuts)
-        return { type: 'transaction', key, expected: this.#condition(rng, key), value }
+        return { type: 'transaction', key, expected: this.#condition(rng, key), also, value }
       const prefix = `passing c${1 + rng.below(plan.clients)}.0-${1 + rng.below(9)}`
-      return { type: 'transaction', key, expected: this.#condition(rng, key), value, prefix }
+      return { type: 'transaction', key, expected: this.#condition(rng, key), also, value, prefix }
     }
     if (roll < 65) return { type: 'scan', prefix: rng.pick(['k', 'k', 'passing ']), pageSize: Infinity }
     return { type: 'get', keys, stale: roll >= 95, underLease: !isEtcd && plan.leaseReads && roll < 75 }

@@ -123,7 +123,7 @@ describe('a lock', () => {
 })
 
 describe('the lock rules detect', () => {
-  const awake = { awake: true }
+  const awake = { alive: true, awake: true }
 
   function watched(): {
     lock: WatchedLock
@@ -131,7 +131,11 @@ describe('the lock rules detect', () => {
     grant: (token: number, more?: Partial<Grant>) => Grant
   } {
     const broken: string[] = []
-    const lock = new WatchedLock('work', (rule, what) => broken.push(`${rule}: ${what}`))
+    const lock = new WatchedLock('work', {
+      broken: (rule, what) => broken.push(`${rule}: ${what}`),
+      checked() {},
+      excuse: (_name, applies = true) => applies,
+    })
     const grant = (token: number, more?: Partial<Grant>): Grant => ({
       ...{ holder: `t${token}`, process: awake, key: `work/${token}`, token },
       ...{ signal: { aborted: false, reason: undefined }, ...more },
@@ -145,7 +149,7 @@ describe('the lock rules detect', () => {
   }
 
   const aborted = { aborted: true, reason: undefined }
-  const paused = { awake: false }
+  const paused = { alive: true, awake: false }
 
   it('nothing when each holder is notified in time that it lost the lock', () => {
     const { lock, broken, grant } = watched()

@@ -14,5 +14,5 @@ it('simulated clusters repair wiped and damaged disks', async () => {
     totals.add(result)
   }
   for (const fault of ['wipe', 'damage']) assert.ok(totals.faults.has(fault), fault)
-  assert.ok(totals.requests.has('runs that repaired themselves'))
+  assert.ok((totals.checksExcused.get('regaining votes') ?? 0) < totals.checksRun.get('regaining votes')!)
 })

@@ -1,5 +1,5 @@
 import type { Archive } from '../../../../src/backup/archive/archive.ts'
-import { type Catalog, reachOf } from '../../../../src/backup/archive/catalog.ts'
+import { reachOf, type Span } from '../../../../src/backup/archive/catalog.ts'
 import { openRestorePoint } from '../../../../src/backup/archive/reader/rebuild.ts'
 import { type RestorePoint, Timeline } from '../../../../src/backup/archive/reader/timeline.ts'
 import { InvalidArgumentError } from '../../../../src/common/errors.ts'
@@ -15,6 +15,8 @@ import type { Target } from '../target.ts'
 import type { Step, ClusterView, RecoveryView } from '../views.ts'
 import type { EncryptionChecks } from './encryption.ts'
 import type { TimeModel } from '../../time-model.ts'
+import type { Excuse } from '../../checks.ts'
+import { ExcusedGaps, skippedAfter } from './gaps.ts'
 
 /** Runs do not wait for a longer retention period to pass. */
 const MAX_KEEP_MS = 10_000
@@ -25,8 +27,7 @@ interface ArchiveDir {
   readonly cluster: ClusterView
   /** The revision at which the archive was started. */
   readonly firstRevision: number
-  /** True if data was dropped before it was archived. */
-  mayHaveGap: boolean
+  readonly gaps: ExcusedGaps
   /** True if a segment was damaged. Only the newest base is then certain to lead to the end. */
   isDamaged: boolean
   /**
@@ -71,7 +72,7 @@ export class ArchiveChecks {
       name,
       cluster,
       firstRevision: state.revision,
-      mayHaveGap: false,
+      gaps: new ExcusedGaps(),
       isDamaged: false,
       unnumberedUpTo: -1,
     }
@@ -86,34 +87,52 @@ export class ArchiveChecks {
   }
 
   /** A new leader cannot resume from a damaged segment, and may skip to a new base. */
-  damaged(name: string): void {
+  damaged(name: string, { first, last }: Span): void {
     const dir = this.#dirs.get(name)
-    if (dir !== undefined) dir.mayHaveGap = dir.isDamaged = true
+    if (dir === undefined) return
+    dir.isDamaged = true
+    this.#allowGap(dir, 'a segment is damaged', { first: first - 1, last })
   }
 
   /** A former leader's first base has arrived after that of its successor, which had to archive nothing earlier. */
-  extendedBackward(name: string): void {
+  extendedBackward(name: string, between: Span): void {
     const dir = this.#dirs.get(name)
-    if (dir !== undefined) dir.mayHaveGap = true
+    if (dir !== undefined) this.#allowGap(dir, 'a first base arrived late', between)
   }
 
   stepped(cluster: ClusterView, before: Step, after: Step): void {
     const dir = this.track(cluster, after)
     if (dir === undefined) return
-    const [oldEvents, newEvents] = [before.archiveAndStandby.events, after.archiveAndStandby.events]
-    const hasOverflowed = newEvents.count - oldEvents.trimmed > this.#world.plan.limits.maxUnarchivedEvents
-    // Below this level, lease and user changes exist only in journals, which a crash or a snapshot can lose.
-    dir.mayHaveGap ||= hasOverflowed || after.featureLevel < Level.Identity
-    if (after.featureLevel < Level.Identity) dir.unnumberedUpTo = after.state.revision
-    // A compaction may leave a gap only in an archive that has failed.
-    const mayOvertake = this.#world.target.hasFailed || this.#world.plan.swarm === undefined
-    if (after.compactedRevision === before.compactedRevision || !mayOvertake) return
-    const archived = (catalog: Catalog): number =>
-      reachOf(catalog, catalog.bases[0]?.revision ?? dir.firstRevision)
+    const { plan, target } = this.#world
+    const { revision } = after.state
+    if (after.featureLevel < Level.Identity && revision > dir.unnumberedUpTo) {
+      dir.unnumberedUpTo = revision
+      this.#allowGap(dir, 'events are kept only in journals', { first: 0, last: revision })
+    }
+    const waitingEvents = after.archiveAndStandby.events.count - before.archiveAndStandby.events.trimmed
+    if (waitingEvents > plan.limits.maxUnarchivedEvents)
+      this.#dropped(dir, 'too many events were waiting', revision)
+    const isCopy =
+      before.archiveAndStandby.following !== undefined && after.compactedRevision > before.state.revision
+    if (isCopy) this.#dropped(dir, 'a standby copied its source again', before.state.revision)
+    else if (after.compactedRevision > before.compactedRevision && target.hasFailed)
+      this.#dropped(dir, 'a compaction overtook a failed target', after.compactedRevision - 1)
+  }
+
+  /** The cluster has dropped changes or events, so the archive may break off between its end and `revision`. */
+  #dropped(dir: ArchiveDir, excuse: Excuse, revision: number): void {
     void this.#world.target
       .archive(dir.name)
       .catalog()
-      .then((catalog) => (dir.mayHaveGap ||= after.compactedRevision > archived(catalog)))
+      .then((catalog) => {
+        const archived = reachOf(catalog, catalog.bases[0]?.revision ?? dir.firstRevision)
+        if (archived <= revision) this.#allowGap(dir, excuse, { first: archived, last: revision })
+      })
+  }
+
+  #allowGap(dir: ArchiveDir, excuse: Excuse, after: Span): void {
+    this.#world.excuse(excuse)
+    dir.gaps.allow(after)
   }
 
   /** Picks a random restore point, using any base from which it can be reached. */
@@ -123,7 +142,9 @@ export class ArchiveChecks {
     const timeline = await this.#timelineOf(name)
     if (timeline === undefined) return undefined
     const { archive, catalog } = timeline
-    const base = isDamaged ? catalog.bases.at(-1)! : rng.pick(catalog.bases)
+    const base = this.#world.excuse('only the newest base is intact', isDamaged)
+      ? catalog.bases.at(-1)!
+      : rng.pick(catalog.bases)
     const reach = reachOf(catalog, base.revision)
     const revisions = cluster.history.states
       .flatMap(({ revision, replayed }) => (replayed ? [revision - 1, revision] : [revision]))
@@ -136,7 +157,9 @@ export class ArchiveChecks {
       archive,
       restorePoint: timeline.atRevision(
         revision,
-        base.revision <= unnumberedUpTo ? undefined : base.revision,
+        this.#world.excuse('events have no numbers', base.revision <= unnumberedUpTo)
+          ? undefined
+          : base.revision,
       ),
       mustBeLast: revision < reach,
     }
@@ -152,10 +175,13 @@ export class ArchiveChecks {
       // The changes before the first intact base cannot be restored, so a writer need not archive them.
       const start =
         catalog.bases.find(({ name }) => !this.#world.target.isDamaged(name)) ?? catalog.bases.at(-1)!
-      const reach = reachOf(catalog, start.revision)
-      // A base may temporarily be ahead of the changes. A segment may not, since that means its writer skipped some.
-      if (!dir.mayHaveGap && catalog.segments.some(({ first }) => first > reach + 1))
-        cluster.broken('archives', `it skips the changes after revision ${reach}, although none were dropped`)
+      const gap = dir.gaps.firstUnexcused(skippedAfter(catalog, start.revision))
+      if (gap !== undefined)
+        cluster.broken(
+          'archives',
+          `it skips revisions ${gap.first} to ${gap.last}, although none were dropped`,
+        )
+      this.#world.checked('restore points')
       const state = await rebuild(archive, restorePoint, cluster.times)
       const mismatch = cluster.history.mismatch(state, restorePoint.revision, mustBeLast)
       if (mismatch !== undefined)
@@ -209,9 +235,9 @@ export class ArchiveChecks {
     const timeline = await this.#timelineOf(dir.name)
     if (timeline === undefined) return 'the archive has no base'
     const { revision } = step.state
-    const [gap] = await timeline.gaps()
-    if (gap !== undefined && !dir.mayHaveGap)
-      return `the archive is missing revisions ${gap.first} to ${gap.last}`
+    const gaps = await timeline.gaps()
+    const gap = dir.gaps.firstUnexcused(gaps)
+    if (gap !== undefined) return `the archive is missing revisions ${gap.first} to ${gap.last}`
     if (reachOf(timeline.catalog, timeline.catalog.bases.at(-1)!.revision) < revision)
       return `the archive has ${timeline.extent}, but not ${revision}`
     const state = await rebuild(timeline.archive, timeline.atRevision(revision), cluster.times)
@@ -219,8 +245,16 @@ export class ArchiveChecks {
     if (mismatch !== undefined) return `at the end of the archive, ${mismatch}`
     const stale = this.#world.plan.encrypts ? await this.#keyLag(step, timeline, state) : undefined
     if (stale !== undefined) return stale
-    this.#world.count(gap === undefined ? 'archive: complete at the end' : 'archive: with an excused gap')
+    this.#countComplete(dir, gaps)
     return undefined
+  }
+
+  #countComplete(dir: ArchiveDir, gaps: readonly Span[]): void {
+    const world = this.#world
+    const target = world.target.hasFailed ? 'failed' : 'worked'
+    world.checked('gaps in an archive')
+    world.count(gaps.length === 0 ? 'archive: complete at the end' : 'archive: with an excused gap')
+    world.traits.add(`an archive whose target ${target}: ${dir.gaps.isEmpty ? 'no gap' : 'a gap'} allowed`)
   }
 
   /** Describes what still depends on earlier recipients, or on there having been none. */
@@ -243,8 +277,9 @@ export class ArchiveChecks {
       if (!(error instanceof InvalidArgumentError)) throw error
       return `the newest state needs an old key: ${error.message}`
     }
-    // Retention deletes nothing before a damaged base.
-    if (keepMs > MAX_KEEP_MS || target.hasDamage(folder)) return undefined
+    if (this.#world.excuse('retention outlasts the run', keepMs > MAX_KEEP_MS)) return undefined
+    if (this.#world.excuse('damage stops retention', target.hasDamage(folder))) return undefined
+    this.#world.checked('deleting old keys')
     const leftover = encryption.leftover(settings)
     if (leftover === undefined) this.#world.count('encryption: only current keys at the end')
     return leftover

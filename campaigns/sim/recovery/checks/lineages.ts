@@ -52,7 +52,9 @@ export class LineageChecks {
 
   /** A cluster that was restored node by node has started. */
   restored(cluster: ClusterView, featureLevel: number): void {
-    if (cluster.ids.length > 1 && featureLevel < Level.Identity) this.#unclocked.push(cluster)
+    const isUnclocked = cluster.ids.length > 1 && featureLevel < Level.Identity
+    if (this.#world.excuse('a restore has no clock-based revisions', isUnclocked))
+      this.#unclocked.push(cluster)
   }
 
   sent(client: string, value: string): void {
@@ -86,6 +88,7 @@ export class LineageChecks {
     for (const id of leases!.keys())
       if (!before.state.leases!.has(id)) this.#issued(cluster, after, 'lease', id)
     if (keys === before.state.keys || keysText(keys) === keysText(before.state.keys)) return
+    if (this.#floors.has(cluster)) this.#world.checked('successors move forward')
     const { known = 0, reached = 0 } = this.#floors.get(cluster) ?? {}
     const floor = Math.max(before.state.revision, known, this.#unclocked.includes(cluster) ? 0 : reached)
     if (revision <= floor)
@@ -107,9 +110,9 @@ export class LineageChecks {
     const name = `${kind} ${id}`
     const earlier = this.#lineageOf(cluster).find((other) => this.#ids.get(other)?.has(name))
     this.#ids.set(cluster, (this.#ids.get(cluster) ?? new Set<string>()).add(name))
-    if (!isIdentified) return
-    this.#world.count(`clients: ${kind} ids`)
-    if (earlier !== undefined) cluster.broken('unique ids', `${name} was already issued by ${earlier.label}`)
+    if (isIdentified) this.#world.count(`clients: ${kind} ids`)
+    if (earlier !== undefined && !this.#world.excuse('a cluster has no identity', !isIdentified))
+      cluster.broken('unique ids', `${name} was already issued by ${earlier.label}`)
   }
 
   /**
@@ -117,7 +120,10 @@ export class LineageChecks {
    * had an identity: such an ancestor is known only by its name, which other clusters may share.
    */
   #mayMove(from: ClusterView, to: ClusterView): boolean {
-    return to.descendsFrom(from) || (this.#hasOldSuccessor && !from.descendsFrom(to))
+    return (
+      to.descendsFrom(from) ||
+      this.#world.excuse('a cluster has no identity', this.#hasOldSuccessor && !from.descendsFrom(to))
+    )
   }
 
   /** All clusters that share an ancestor with this one. */

@@ -2,6 +2,7 @@ import { Level } from '../../../../src/kv/feature-level.ts'
 import { keysText, type State, textOf, within } from '../history.ts'
 import type { Step, ClusterView, RecoveryView } from '../views.ts'
 import type { StateMachine } from '../../../../src/kv/types.ts'
+import { startsBelow } from '../../settings.ts'
 
 /** The TTL that docs/backup-reference.md promises for a lease whose real TTL is unknown. */
 const UNKNOWN_TTL_MS = 24 * 3_600_000
@@ -61,6 +62,7 @@ export class StandbyChecks {
     const { following } = after.archiveAndStandby
     if (following === undefined) return undefined
     const known = this.#standbys.get(standby)!
+    this.#world.checked('a standby keeps following')
     known.lacksIdentity ||= after.featureLevel < Level.Identity
     known.lacksIdentity &&= following.sourceIdentity === undefined
     const { state } = after
@@ -111,7 +113,9 @@ export class StandbyChecks {
 
   #checkTimes(standby: ClusterView, source: ClusterView, machine: StateMachine, revisions: number[]): void {
     const isEtcd = this.#world.isEtcd(source.site)
-    const isComplete = !isEtcd && standby.plan.upgrades.size === 0
+    const lacksTimes = isEtcd || startsBelow(standby.plan, Level.Times)
+    const isComplete = !this.#world.excuse('the source or the standby keeps no times', lacksTimes)
+    this.#world.checked("a standby's TTLs and times")
     if (standby.times.inherit(source.times, machine, revisions, isComplete) === 0) return
     if (isEtcd) standby.broken('times', 'it has times for changes from etcd')
     this.#world.count('standby: times kept')
@@ -124,7 +128,7 @@ export class StandbyChecks {
       const own = state.leases!.get(lease)
       const isCarried =
         modRevision > Math.max(copiedAt, source.identifiedAt) && !this.#world.isEtcd(source.site)
-      if (own !== real && (isCarried || own !== UNKNOWN_TTL_MS))
+      if (own !== real && !this.#world.excuse('a TTL is unknown', !isCarried && own === UNKNOWN_TTL_MS))
         standby.broken('standby leases', `the lease of ${text} has a TTL of ${own} ms instead of ${real} ms`)
       this.#world.count(own === real ? 'standby: exact TTLs' : 'standby: unknown TTLs')
     }
@@ -150,8 +154,10 @@ export class StandbyChecks {
           source.identifiedAtMs > sinceMs) &&
         source.step!.compactedRevision > (kept?.revision ?? 0),
     )
-    this.#world.count(differs ? 'standby: stops, source differs' : 'standby: stops, no proof')
-    if (!differs && !isUnprovable)
+    if (
+      !this.#world.excuse('the source differs', differs) &&
+      !this.#world.excuse('the proof was compacted', isUnprovable)
+    )
       standby.broken(
         'standbys',
         `it stopped without a valid reason: ${standby.step!.archiveAndStandby.following!.stopped}`,
@@ -163,7 +169,7 @@ export class StandbyChecks {
    * its source.
    */
   #isSuccessor(cluster: ClusterView, other: ClusterView): boolean {
-    const older = [...this.#standbys.keys()].filter(({ plan }) => plan.upgrades.size > 0)
+    const older = [...this.#standbys.keys()].filter(({ plan }) => startsBelow(plan, Level.Identity))
     const isBetween = (standby: ClusterView): boolean =>
       cluster.descendsFrom(standby) && !other.descendsFrom(standby)
     return cluster.descendsFrom(other) && !older.some(isBetween)
