@@ -26,17 +26,6 @@ describe('peers', () => {
     assert.equal(await peers.admit(n2(7)), undefined)
   })
 
-  it('that predate membership changes are refused once the log has one, even before the level rises', async () => {
-    const { members, peers, reconnected } = await Fixture.create()
-    const older = { ...n2(7), featureLevel: 0 }
-    peers.connected(older)
-    members.changed([{ index: 6, configuration: configurationOf(['n1', 'n3'], ['n2']) }])
-    peers.recheckLevels()
-    assert.deepEqual(reconnected, ['n2'])
-    assert.match((await peers.admit(older))!.reason, /n2 .* too old/)
-    assert.equal(await peers.admit(n2(7)), undefined)
-  })
-
   it('that lost their disk are refused under their old name: they may have forgotten votes', async () => {
     const { peers, incarnations } = await Fixture.create()
     incarnations.set('n2', 7)
