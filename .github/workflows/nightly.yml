@@ -38,6 +38,24 @@ jobs:
           path: .cache/checks
           include-hidden-files: true
 
+  fresh-seeds:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 24
+      # Two hours. Each night starts at the time in seconds, and no night gets as far as the next one's first seed.
+      - run: echo "SEED=$(date +%s)" >> "$GITHUB_ENV"
+      - run: npm run campaign -- sim --from "$SEED" --minutes 75
+      - if: ${{ !cancelled() }}
+        run: npm run campaign -- sim --core --from "$SEED" --minutes 15 --rate 8
+      - if: ${{ !cancelled() }}
+        run: npm run campaign -- sim --self-repair --from "$SEED" --minutes 15 --rate 4
+      - if: ${{ !cancelled() }}
+        run: npm run campaign -- sim --recovery --from "$SEED" --minutes 15
+
   other-systems:
     runs-on: ${{ matrix.os }}
     timeout-minutes: 30
