@@ -271,6 +271,13 @@ export type Excuse = {
   [Name in Check]: (typeof CHECKS)[Name] extends { excuses: infer All } ? keyof All : never
 }[Check]
 
+/** Where an oracle reports what it has checked, excused and found. */
+export interface Judge {
+  checked(check: Check): void
+  excuse(name: Excuse, applies?: boolean): boolean
+  broken(rule: string, what: string): void
+}
+
 export const CHECK_NAMES = Object.keys(CHECKS) as readonly Check[]
 
 /** The excuses of a check, with their reasons. */

@@ -2,7 +2,7 @@ import { Rng } from './engine/rng.ts'
 import { Events } from './engine/events.ts'
 import type { Undo, Fault, PlannedFault } from './faults/fault.ts'
 import { Trace, type TraceLine } from './trace.ts'
-import type { Check, Excuse } from './checks.ts'
+import type { Check, Excuse, Judge } from './checks.ts'
 
 /** A violated rule, with a description. */
 export interface Breach {
@@ -11,11 +11,8 @@ export interface Breach {
   readonly at: number
 }
 
-/** Where an oracle reports what it has checked, excused and found. */
-export type Judge = Pick<Stage, 'broken' | 'checked' | 'excuse'>
-
 /** The base of every simulation: virtual time, a trace, scheduled faults, and the first violation. */
-export class Stage {
+export class Stage implements Judge {
   readonly events = new Events()
   readonly trace: Trace
   /** How often each kind of fault was applied. */

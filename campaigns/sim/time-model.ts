@@ -4,7 +4,7 @@ import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import { isApproximate, spanOf, STAMP_VALID_MS, type TimeSpan } from '../../src/wire/keys/times.ts'
 import type { Settings } from './settings.ts'
-import type { Judge } from './stage.ts'
+import type { Judge } from './checks.ts'
 
 /** The documentation allows a read as of a time to include writes up to this much later, if it is flagged. */
 const TOLERANCE_MS = 2000

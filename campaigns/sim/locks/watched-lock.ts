@@ -2,7 +2,7 @@ import { type LockMode, SHARED_VALUE } from '../../../src/coordination/lock-queu
 import type { Process } from '../engine/process.ts'
 import type { Rng } from '../engine/rng.ts'
 import type { LedgerChange } from '../ledger-types.ts'
-import type { Judge } from '../stage.ts'
+import type { Judge } from '../checks.ts'
 
 /** A lock as seen by a client that acquired it. */
 export interface Grant {
