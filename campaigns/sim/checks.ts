@@ -58,7 +58,10 @@ export const CHECKS = {
   },
   'replacing a slow leader': {
     mode: 'swarm',
-    excuses: { 'the slow leader has the highest priority': 'node-reference.md#why-a-slow-leader-stays' },
+    excuses: {
+      'the slow leader has the highest priority': 'node-reference.md#why-a-slow-leader-stays',
+      'busy nodes hide a slow link': 'node-reference.md#why-a-slow-leader-stays',
+    },
   },
   'catching up over a full uplink': {
     mode: 'swarm',

@@ -90,7 +90,8 @@ export class TimeModel {
     const recovered = dated.filter((revision) => this.#written.get(revision)!.isRecovered)
     const isThinned = (span: TimeSpan): boolean =>
       isApproximate(span) && !recovered.some((revision) => spanOf([span], revision))
-    const blurred = spans.slice(-spansPerPage * (exactPages - 2) - 2).find(isThinned)
+    // Right after thinning, the last page has one span, and there may be no open one.
+    const blurred = spans.slice(-spansPerPage * (exactPages - 2) - 1).find(isThinned)
     if (blurred !== undefined) this.#broken(`a recent span is approximate: ${JSON.stringify(blurred)}`)
     this.#judge.checked('times of revisions')
     if (!this.#judge.excuse('wall clocks are wrong', this.#hasSkew))

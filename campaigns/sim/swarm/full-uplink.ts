@@ -3,7 +3,7 @@ import type { SimulatedNode } from '../node.ts'
 import { slowDown } from '../slow-node.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import type { World } from '../world.ts'
-import { LIMIT_MS, replaceLeader, settle, writeUntil } from './leadership.ts'
+import { hidesSlowLinks, LIMIT_MS, replaceLeader, settle, writeUntil } from './leadership.ts'
 
 /** The data takes 17 s to pass through an uplink, which is longer than a leader needs to find itself slow. */
 const UPLINK_BYTES_PER_MS = 400
@@ -37,7 +37,8 @@ export function expectCatchUpOverFullUplink(world: World): void {
   const { committedIndex } = invariants
   const [leader, terms] = [world.leader, invariants.leaders.size]
   if (leader === undefined) return world.broken('liveness', 'no leader')
-  const isSlow = rng.chance(0.3) && invariants.shadows.get(leader)!.configuration.voters.length > 2
+  const { voters } = invariants.shadows.get(leader)!.configuration
+  const isSlow = rng.chance(0.3) && voters.length > 2 && !hidesSlowLinks(world)
   const undo = slowDown(world, leader, 'roundTripMs', isSlow ? 120 : 0)
 
   if (!writeUntil(world, LIMIT_MS, () => (laggard.replica?.applied.index ?? 0) >= committedIndex))

@@ -74,7 +74,9 @@ export class HeavyWriters {
         this.#fail(`writes of ${value.length} bytes cost a lock: ${String(reason)}`)
     if (this.#writes === 0) this.#fail(`no write of ${value.length} bytes got a response`)
     // The majority may have had the leader's uplink to itself, and each of the others needs it for as long.
-    phase.begin('catching up after large writes', ids.length * LOAD_MS + STEP_MS)
+    // A single voter commits without its uplink, so only the bytes written limit the backlog of its read replica.
+    const sendMs = (this.#writes * value.length * (ids.length - 1)) / UPLINK_BYTES_PER_MS
+    phase.begin('catching up after large writes', Math.max(ids.length * LOAD_MS, sendMs) + STEP_MS)
     const { committedIndex } = invariants
     await phase.until(() => nodes.every(({ replica }) => (replica?.applied.index ?? 0) >= committedIndex))
     for (const [i, id] of ids.entries()) network.uplink(id).bytesPerMs = usualRates[i]!

@@ -26,11 +26,16 @@ export function expectSlowLeaderToLeave(world: World): void {
   const priorityOf = (id: string): number => plan.priorities.get(id) ?? 1
   const hasSuccessor = voters.some((id) => id !== slow && priorityOf(id) >= priorityOf(slow))
   const mustLeave = !world.excuse('the slow leader has the highest priority', !hasSuccessor)
-  const aspect = Rng.of(plan.seed, 'slow leader').pick(['roundTripMs', 'syncMs'] as const)
+  const drawn = Rng.of(plan.seed, 'slow leader').pick(['roundTripMs', 'syncMs'] as const)
+  const aspect = drawn === 'roundTripMs' && hidesSlowLinks(world) ? 'syncMs' : drawn
   const undo = slowDown(world, slow, aspect, aspect === 'syncMs' ? 140 : 180)
   world.checked('replacing a slow leader')
   settle(world, mustLeave ? slow : undefined)
   undo()
+}
+
+export function hidesSlowLinks(world: World): boolean {
+  return world.excuse('busy nodes hide a slow link', (world.plan.busyShare ?? 0) > 2 / 3)
 }
 
 /** Starts a new term, because an operator may have chosen the leader of this one. */
