@@ -34,9 +34,9 @@ export class BlockingCaller implements Caller {
     this.#guards = guards
     caller.onCancel?.(() => {
       this.cancelled = true
-      const { deadline, disconnected } = caller
+      const { deadline = Infinity, disconnected } = caller
       if (disconnected === true)
-        this.graceMs = Math.min(GRACE_PERIOD_MS, deadline === undefined ? Infinity : deadline - Date.now())
+        this.graceMs = Math.min(GRACE_PERIOD_MS, deadline === Infinity ? Infinity : deadline - Date.now())
       this.#guard?.cancel()
     })
   }
