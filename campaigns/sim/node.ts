@@ -142,6 +142,8 @@ export class SimulatedNode {
   budget: TightBudget | undefined
   /** When it last told its followers, as their leader, that it had been slow. */
   reportedWaitAt = -Infinity
+  /** When it last failed a request while it had no data, or took itself for removed. */
+  unservedAt = -Infinity
   /** The number of times it has been started. */
   starts = 0
   /** True while its disk has damage that a fault has caused. */
@@ -608,6 +610,9 @@ export class SimulatedNode {
     const { features } = this.#release
     const served = (request: Request): void => world.served?.(this, request)
     const refused = (error: ErrorDetail): void => void (process.alive && world.refused?.(this, error))
+    const failed = (): void => {
+      if (this.replica?.servingGuard.refusal !== undefined) this.unservedAt = world.events.now
+    }
     if (world.plan.swarm?.features.has('rate-limits'))
       this.budget = new TightBudget(process.clock, (what) => world.countRequest?.(what))
     return {
@@ -645,12 +650,14 @@ export class SimulatedNode {
           if (!process.alive) return
           if (!requests.delete(request))
             world.broken('operations end', `${id} finished a ${request.method.name} request twice`)
-          if (error === undefined) served(request)
-          else if (error !== request.leaderError) refused(error)
+          if (error === undefined) return served(request)
+          failed()
+          if (error !== request.leaderError) refused(error)
         }
 
         override rejected(error: ErrorDetail): void {
           super.rejected(error)
+          failed()
           refused(error)
         }
       },

@@ -139,18 +139,13 @@ export class SessionlessWrites {
     const findExcuse = this.#watch(node, isSurvivor ? Infinity : waitMs)
     // A node that catches up may be removed or stale so briefly that it has recovered when its refusal arrives.
     let refusalExcuse: Excuse | undefined = needsLeader ? 'the call requires a leader' : undefined
-    const { events, servingGuard } = node.replica ?? {}
-    const subscriptions = [
-      events?.applied.observe(() => {
-        if (servingGuard?.refusal !== undefined) refusalExcuse ??= 'the node cannot serve'
-      }),
-      events?.stale.observe((state) => {
-        if (state !== 'current' && !isSurvivor) refusalExcuse ??= 'the node is stale'
-      }),
-    ]
+    const unsubscribe = node.replica?.events.stale.observe((state) => {
+      if (state !== 'current' && !isSurvivor) refusalExcuse ??= 'the node is stale'
+    })
+    const sentAt = world.events.now
     let isOver = false
     const end = (): void => {
-      for (const unsubscribe of subscriptions) unsubscribe?.()
+      unsubscribe?.()
       if (!isOver) this.pending--
       isOver = true
     }
@@ -170,6 +165,7 @@ export class SessionlessWrites {
         if (isRefusal) write.refusal = reason.details
         this.#checkRefusal(write)
         if (!isOutage) return
+        if (node.unservedAt >= sentAt) refusalExcuse = 'the node cannot serve'
         // The node may have lacked a leader since before the call.
         const excuse = findExcuse() ?? (isRefusal ? refusalExcuse : undefined)
         if (excuse !== undefined) world.excuse(excuse)
