@@ -25,11 +25,18 @@ export const DEFAULT_SWARM: PlanOptions = Object.freeze({
   faults: [...new Set([...ALL_FAULTS, ...DEFAULT_SELF_REPAIR.faults, ...SWARM_FAULTS])],
 })
 
+/** These features do not run beside the first release. */
+const NEED_ETCD_RULES: readonly Feature[] = ['read-replicas', 'self-repair', 'standby']
+
 /** Derives the plan from a seed, which also draws the features unless the options list them. */
 export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
   const rng = Rng.of(seed, 'swarm')
   const features = new Set(options.features ?? drawFeatures(Rng.of(seed, 'features')))
   const has = (feature: Feature): boolean => features.has(feature)
+  const mustKeep = options.features !== undefined && NEED_ETCD_RULES.some(has)
+  const oldRelease = oldReleaseOf(seed, options, mustKeep ? Level.EtcdRules : Level.First)
+  if (has('mixed-releases') && oldRelease.level < Level.EtcdRules)
+    for (const feature of NEED_ETCD_RULES) features.delete(feature)
   const replicated = options.nodes.filter((size) => size >= 3)
   const selfRepair = has('self-repair') && replicated.length > 0
   if (!selfRepair) features.delete('self-repair')
@@ -52,8 +59,6 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
   const hasLeases = base.leaseHolders + base.lockTakers > 0
   const faults = [...base.faults, ...featureFaultsOf(seed, features, troubleMs, options)]
   const old = has('mixed-releases') ? rng.shuffled(voters).filter((_, i) => i === 0 || rng.chance(0.6)) : []
-  const needsEtcdRules = selfRepair || has('standby') || has('read-replicas')
-  const oldRelease = oldReleaseOf(seed, options, needsEtcdRules ? Level.EtcdRules : Level.First)
   const heartbeatMs = rng.pick([100, 250, 250, 250])
   return {
     ...base,
