@@ -247,8 +247,8 @@ export class Joiner {
         break
       case 'stay':
         if (own === undefined) this.#log('warn', NOT_A_MEMBER)
-        // The leader also lists changes that are not committed, and may be lost with it.
-        else if ((own.voter || joinAs === 'learner') && !isInPlace(standing, joinAs)) return 'waiting'
+        // The change that gave this node its role may not be committed, and may then be lost with the leader.
+        else if (cluster.isChanging && (own.voter || joinAs === 'learner')) return 'waiting'
         break
     }
     await this.#becomeVoterIfWanted(own, attempt)

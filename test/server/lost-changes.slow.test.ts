@@ -4,7 +4,7 @@ import { CalmCluster } from '../../campaigns/sim/calm.ts'
 import { outsidePromises, runMicrotasks } from '../../campaigns/sim/engine/microtasks.ts'
 import type { SimulatedNode } from '../../campaigns/sim/node.ts'
 import { selfRepairPlanOf } from '../../campaigns/sim/self-repair/plan.ts'
-import { memberChange } from '../../src/wire/admin/members.ts'
+import { type MemberAction, memberChange } from '../../src/wire/admin/members.ts'
 
 const FOUNDERS = ['n1', 'n2', 'n3']
 const ELECTION_MS = 2000
@@ -50,8 +50,8 @@ class Growth {
       assert.ok(this.calm.world.events.next(end), 'it never happened')
   }
 
-  remove(id: string): void {
-    const request = { changes: [memberChange('remove', id)], force: true }
+  change(action: MemberAction, id: string): void {
+    const request = { changes: [memberChange(action, id)], force: true }
     assert.equal(this.calm.waitFor(this.leader!.replica!.memberChanges.change(request)), undefined)
   }
 }
@@ -99,7 +99,7 @@ describe('a joining node', () => {
               growth.until(() => growth.leader !== undefined)
               calm.advance(500)
               assert.notEqual(growth.role, lost)
-              if (hasOtherChange) growth.remove(failing.id)
+              if (hasOtherChange) growth.change('remove', failing.id)
               for (const id of survivors) network.unblock('n4', id)
               joiner.resume()
               joiner.switchOn()
@@ -121,10 +121,33 @@ describe('a joining node', () => {
         for (const id of FOUNDERS) calm.world.network.block(id, 'n4')
         calm.advance(100)
         joiner.switchOff()
-        growth.remove('n4')
+        growth.change('remove', 'n4')
         for (const id of FOUNDERS) calm.world.network.unblock(id, 'n4')
         joiner.switchOn()
         calm.advance(10 * ELECTION_MS)
         assert.equal(growth.role, undefined)
       }))
+
+  for (const [joinAs, action, role] of [
+    ['learner', 'remove', undefined],
+    ['voter', 'learner', 'learner'],
+  ] as const)
+    for (const selfRepair of EITHER)
+      it(`does not undo "${action}" after a restart as a ${joinAs} that no leader reaches (self-repair ${selfRepair ? 'on' : 'off'})`, () =>
+        outsidePromises(() => {
+          const growth = new Growth(joinAs, selfRepair)
+          const { calm, joiner } = growth
+          growth.until(() => growth.role === joinAs && joiner.isReady)
+          calm.advance(ELECTION_MS)
+          const links = FOUNDERS.map((id) => calm.world.network.link(id, 'n4'))
+          for (const link of links) link.loses = () => true
+          joiner.switchOff()
+          joiner.switchOn()
+          calm.advance(5 * ELECTION_MS)
+          growth.change(action, 'n4')
+          calm.advance(2 * ELECTION_MS)
+          for (const link of links) link.loses = undefined
+          calm.advance(5 * ELECTION_MS)
+          assert.equal(growth.role, role)
+        }))
 })

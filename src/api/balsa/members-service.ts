@@ -44,7 +44,8 @@ export function membersAtLeader(
       const changed = request.body.changes.length > 0 ? change() : Promise.resolve(undefined)
       return changed.then((error) => {
         if (error !== undefined) return request.fail(error)
-        const history = { lineage: replica.machine.lineage.encoded, configurationIndex: memberChanges.index }
+        const { index: configurationIndex, isChanging } = memberChanges
+        const history = { lineage: replica.machine.lineage.encoded, configurationIndex, isChanging }
         request.succeed({ ...cluster, ...history, members: memberChanges.list() })
       })
     },

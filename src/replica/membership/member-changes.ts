@@ -245,6 +245,11 @@ export class MemberChanges {
     return this.#deps.members.index
   }
 
+  /** True until that configuration is committed and not joint. */
+  get isChanging(): boolean {
+    return this.#deps.members.isChanging
+  }
+
   /** All members, as seen by this node. */
   list(): readonly MemberStatus[] {
     const { clientAddressOf, members, raft } = this.#deps

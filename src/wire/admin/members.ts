@@ -54,6 +54,8 @@ export interface MembersResponse {
   readonly lineage?: Uint8Array | undefined
   /** The log index of the configuration. Undefined if the leader predates this field. */
   readonly configurationIndex?: number | undefined
+  /** True while a change is in progress, which may still be lost. Undefined if the leader predates this field. */
+  readonly isChanging?: boolean | undefined
 }
 
 const CHANGE = message<MemberChangeRequest>({
@@ -86,4 +88,5 @@ export const membersResponse: Codec<MembersResponse> = message<MembersResponse>(
   members: [3, list(MEMBER, 'members')],
   lineage: [4, optional(bytes)],
   configurationIndex: [5, optional(uint)],
+  isChanging: [6, optional(bool)],
 })
