@@ -5,8 +5,13 @@
 /** The simulation whose seeds in the gate must reach a check. `core` needs lease holders for that. */
 export type Mode = 'core' | 'recovery' | 'self-repair' | 'swarm'
 
+/** What a check may have to wait for: room for writes, room at the standby, or the expiry of leases. */
+export type Need = 'expiry' | 'room' | 'standby'
+
 interface Row {
   readonly mode: Mode
+  /** Only these extend its time limit, besides a restart by the operator; see deadline.ts. */
+  readonly needs?: readonly Need[]
   /** Each with its reason, or the section of the manual that allows it. */
   readonly excuses?: Readonly<Record<string, string>>
 }
@@ -27,21 +32,21 @@ export const CHECKS = {
     mode: 'swarm',
     excuses: { 'a scan waits for a rate limit': 'limits.md#what-a-rate-limit-counts' },
   },
-  'granting locks': { mode: 'swarm' },
-  'serving puts': { mode: 'swarm' },
+  'granting locks': { mode: 'swarm', needs: ['room', 'expiry'] },
+  'serving puts': { mode: 'swarm', needs: ['room'] },
   'serving read bursts': { mode: 'swarm' },
-  'serving counters': { mode: 'swarm' },
-  'serving a tunnel': { mode: 'swarm' },
-  'serving tokens': { mode: 'swarm' },
+  'serving counters': { mode: 'swarm', needs: ['room'] },
+  'serving a tunnel': { mode: 'swarm', needs: ['room'] },
+  'serving tokens': { mode: 'swarm', needs: ['room'] },
   'serving watches': { mode: 'swarm' },
   'watches at every node': { mode: 'swarm' },
-  'ending leases': { mode: 'swarm' },
+  'ending leases': { mode: 'swarm', needs: ['expiry'] },
   'closing idle sessions': {
     mode: 'swarm',
     excuses: { 'no session is over the budget': 'A guard may refuse the writes that would fill one.' },
   },
   'releasing budgets': { mode: 'swarm' },
-  'clearing conditions': { mode: 'swarm' },
+  'clearing conditions': { mode: 'swarm', needs: ['room', 'standby'] },
   'feature level': { mode: 'swarm' },
   convergence: { mode: 'swarm' },
   linearizability: { mode: 'swarm' },
@@ -53,7 +58,7 @@ export const CHECKS = {
     mode: 'swarm',
     excuses: {
       'a node is down': 'The operator is restarting it, so a failover would be a second failure.',
-      'small writes on a narrow link': 'regions.md#bandwidth',
+      'small writes on a narrow link': 'Two large ones can take longer than a call waits in a failover.',
     },
   },
   'replacing a slow leader': {
@@ -141,6 +146,7 @@ export const CHECKS = {
     mode: 'swarm',
     excuses: {
       'the term ended first': 'A new leader starts the TTL again.',
+      'a write failed': 'The bound is measured with writes.',
       'a renewal was on its way': 'It moves the end of the lease.',
     },
   },
@@ -168,7 +174,8 @@ export const CHECKS = {
     excuses: {
       'a guard refuses the call': 'limits.md',
       'the call has had no response': 'leases-and-locks.md#locks-and-elections',
-      'the caller has lost its permission': 'access-reference.md#open-calls',
+      'access control is on': 'Tokens expire, and roles are revoked at random.',
+      'a key of the application is in the way': 'It has the name of the record of the job.',
     },
   },
 
@@ -178,8 +185,24 @@ export const CHECKS = {
     mode: 'swarm',
     excuses: {
       'wall clocks are wrong': 'history-reference.md#times-of-changes',
+      'a write before the check was refused': 'A guard may refuse or delay it.',
       'recovered writes are dated later': 'history-reference.md#times-of-changes',
     },
+  },
+
+  // ---- nodes ----
+
+  'nodes stay up': {
+    mode: 'swarm',
+    excuses: {
+      'its disk failed': 'A node stops if it cannot write.',
+      'a learner is too small': 'It stops with a message, and the operator adds memory.',
+      'its disk was replaced': 'node-reference.md#older-copies',
+    },
+  },
+  'messages to older releases': {
+    mode: 'swarm',
+    excuses: { 'a rollback is not noticed yet': 'A follower learns of it only when its own stream ends.' },
   },
 
   // ---- self-repair ----
@@ -282,6 +305,10 @@ export interface Judge {
 }
 
 export const CHECK_NAMES = Object.keys(CHECKS) as readonly Check[]
+
+export function needsOf(check: Check): readonly Need[] {
+  return (CHECKS[check] as Row).needs ?? []
+}
 
 /** The excuses of a check, with their reasons. */
 export function excusesOf(check: Check): Readonly<Record<string, string>> {

@@ -52,6 +52,7 @@ import type { NodeCondition } from '../../src/replica/health/conditions.ts'
 import { status } from '../../src/rpc/status.ts'
 import type { TimeModel } from './time-model.ts'
 import { CURRENT_RELEASE, type Release } from './releases.ts'
+import type { Check, Excuse } from './checks.ts'
 
 export { SILENT }
 
@@ -80,6 +81,8 @@ export interface NodeHost {
   /** Called for each error that originates at a node. */
   refused?(node: SimulatedNode, error: ErrorDetail): void
   countRequest?(what: string): void
+  checked?(check: Check): void
+  excuse?(name: Excuse): void
 }
 
 /** How a node is installed. */
@@ -489,6 +492,8 @@ export class SimulatedNode {
     const { network } = this.#world
     const [forClients, forPeers] = [clientPortOf(node), peerPortOf(node, loaded)]
     const { features } = this.#release
+    this.#world.checked?.('nodes stay up')
+    if (this.isOld) this.#world.checked?.('messages to older releases')
     for (const path of features.includes(WRITE_TAG_FEATURE) ? [] : forPeers.keys())
       if (path === fenceMethod.path || path.endsWith(taggedPath('')))
         forPeers.set(path, (stream) => stream.end())
@@ -664,9 +669,9 @@ export class SimulatedNode {
     }
   }
 
-  /** A follower cannot know of a rollback until its own stream to this node has ended. */
   #refuseForward(stream: IncomingStream): void {
-    if (!this.#wasRolledBack) this.#reportUnsupported('Raft.Forward')
+    if (this.#wasRolledBack) this.#world.excuse?.('a rollback is not noticed yet')
+    else this.#reportUnsupported('Raft.Forward')
     stream.fail({ code: status.UNIMPLEMENTED, details: 'unknown method', diagnosis: 'METHOD_UNKNOWN' })
   }
 
@@ -697,9 +702,11 @@ export class SimulatedNode {
       this.disk.restore(this.#latestImage)
       this.#latestImage = undefined
     } else if (why instanceof ConfigurationError && isSmallLearner) {
-      // The operator does what the message says.
+      this.#world.excuse?.('a learner is too small')
       this.memoryBytes = AMPLE_MEMORY
-    } else if (why !== undefined && !isDiskFailure(why) && !(this.mayBeRetired && isRetired(why)))
+    } else if (isDiskFailure(why)) this.#world.excuse?.('its disk failed')
+    else if (this.mayBeRetired && isRetired(why)) this.#world.excuse?.('its disk was replaced')
+    else if (why !== undefined)
       this.#world.broken('nodes stay up', `${this.id} stopped: ${why.stack ?? why.message}`)
     this.startIn(this.#rng.between(100, 1500))
   }

@@ -23,7 +23,7 @@ import { SuspendedClient } from './swarm/suspended-client.ts'
 import { failLeader } from './swarm/interrupted-writes.ts'
 import { ReadBursts } from './workload/read-bursts.ts'
 import { skewWallClocks, writeWithoutRecentStamp } from './swarm/wall-clocks.ts'
-import type { Check } from './checks.ts'
+import { type Check, needsOf } from './checks.ts'
 import { Deadline } from './deadline.ts'
 import { type Coverage, coverageOf } from './coverage.ts'
 import { DEADLINE_SLACK_MS } from './workload/client.ts'
@@ -187,16 +187,11 @@ class Run {
   }
 
   /** Waits until `problem` returns undefined, and reports it if the time is up first. */
-  #expect(
-    check: Check,
-    limitMs: number,
-    problem: () => string | undefined,
-    wait: 'wait' | 'waitForLeases' = 'wait',
-  ): boolean {
+  #expect(check: Check, limitMs: number, problem: () => string | undefined): boolean {
     const world = this.#world
-    const deadline = new Deadline(world, limitMs)
+    const deadline = new Deadline(world, limitMs, needsOf(check))
     world.checked(check)
-    if (deadline[wait](() => problem() === undefined)) return true
+    if (deadline.wait(() => problem() === undefined)) return true
     world.broken(check, `${String(deadline)}, ${problem()}`)
     return false
   }
@@ -208,7 +203,7 @@ class Run {
     findProblem: () => Promise<string | undefined> | string | undefined,
   ): void {
     const world = this.#world
-    const deadline = new Deadline(world, limitMs)
+    const deadline = new Deadline(world, limitMs, needsOf(check))
     world.checked(check)
     while (world.breach === undefined) {
       let found: { problem: string | undefined } | undefined
@@ -217,7 +212,7 @@ class Run {
         .catch((error: unknown) => world.threw(error))
       runMicrotasks()
       if (!this.#until(Infinity, () => found !== undefined)) return
-      if (found!.problem === undefined) return void deadline.met()
+      if (found!.problem === undefined) return deadline.met()
       if (deadline.hasPassed) world.broken(check, `${String(deadline)}, ${found!.problem}`)
       this.#until(world.events.now + 4 * RETRY_MS)
     }
@@ -368,7 +363,7 @@ class Run {
       const waiting = takers.find(({ isServed }) => !isServed)
       return waiting && `${waiting.name} did not get its locks, jobs and mirrors`
     }
-    this.#expect('granting locks', limit, problem, 'waitForLeases')
+    this.#expect('granting locks', limit, problem)
   }
 
   /** The time until an abandoned lease has expired: its TTL, up to half a second of delay, and one write. */
@@ -378,13 +373,11 @@ class Run {
 
   #expectNoLease(): void {
     const { holders, takers, ledger } = this.#world
+    if (holders.length + takers.length === 0) return
     for (const each of [...holders, ...takers]) each.end()
     runMicrotasks()
-    this.#expect(
-      'ending leases',
-      this.#leaseLimitMs,
-      () => unless(ledger.leased.size === 0, 'a key did not expire'),
-      'waitForLeases',
+    this.#expect('ending leases', this.#leaseLimitMs, () =>
+      unless(ledger.leased.size === 0, 'a key did not expire'),
     )
   }
 

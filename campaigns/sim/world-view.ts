@@ -12,7 +12,7 @@ import type { Stage } from './stage.ts'
 import type { ClientRequest, RecordedOp } from './workload/operation.ts'
 
 /** The world as its clients and checks see it. The world creates them, so they do not import it. */
-export interface WorldView extends Stage, FaultTarget, NodeHost {
+export interface WorldView extends Stage, FaultTarget, Omit<NodeHost, 'checked' | 'excuse'> {
   readonly invariants: Invariants
   readonly ledger: Ledger
   readonly locks: readonly WatchedLock[]

@@ -50,8 +50,8 @@ interface TargetHost extends RecoveryView {
 /** The bucket that holds all archives. A request that was sent takes effect even if its process dies. */
 export class Target {
   readonly outages = new Set<Outage>()
-  /** True once an outage has affected a request. */
-  hasFailed = false
+  /** The number of requests that an outage has affected. */
+  failures = 0
   /** The objects as they were sent. */
   readonly #objects = new Map<string, Buffer>()
   /** For each object that nodes read with a flipped bit, the offset of that byte. */
@@ -148,7 +148,7 @@ export class Target {
     return new Promise((resolve, reject) => {
       if (!process.alive) return
       events.after(delay(), () => {
-        this.hasFailed ||= has('away') || has('slow') || has('loses-acks')
+        if (has('away') || has('slow') || has('loses-acks')) this.failures++
         let respond = (): void => reject(new UnavailableError(`${LOCATION} is not responding`))
         if (!has('away')) {
           const result = work()

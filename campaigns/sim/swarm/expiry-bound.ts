@@ -69,7 +69,8 @@ async function outwait(world: WorldView, replica: Replica, term: number, ttlMs: 
   // The expiry has been proposed by now. In a long queue, a fair batch may let the first write overtake it.
   const hasWritten = (await world.writeAsRoot(NOTHING)) && (await world.writeAsRoot(NOTHING))
   const isSameTerm = world.leaderNode?.replica === replica && replica.core.view().term === term
-  if (world.excuse('the term ended first', !hasWritten || !isSameTerm)) return false
+  if (world.excuse('the term ended first', !isSameTerm) || world.excuse('a write failed', !hasWritten))
+    return false
   world.checked('the bound on an expiry')
   return true
 }

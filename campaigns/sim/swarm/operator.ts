@@ -31,8 +31,8 @@ export class SwarmOperator {
   mayDeleteKeys = false
   /** Until this is set, a low disk gets more space only if it blocks all writes, or a repair. */
   freesAllDisks = false
-  /** The end of the last poll interval in which it had a remedy to apply. */
-  remedyUntil = 0
+  /** The end of the last poll interval in which it restarted a node, or had to make room for writes or at the standby. */
+  readonly remedyUntil = { restart: 0, room: 0, standby: 0 }
   readonly #world: WorldView
   readonly #sites: SwarmSites | undefined
   readonly #process: Process
@@ -79,18 +79,19 @@ export class SwarmOperator {
       if (this.#world.isInjectingFaults) continue
       this.#freeDisks(own('disk low'), standby('disk low'))
       this.#unblockRepair(own('connected'), own('disk low'))
-      const isLowOnMemory = own('memory low').length + standby('memory low').length > 0
-      if (isLowOnMemory || this.#blockedRepairPolls > 0) this.#hasRemedy()
+      const isLowOnMemory = own('memory low').length > 0
+      if (isLowOnMemory) this.#hasRemedy('room')
+      if (standby('memory low').length > 0) this.#hasRemedy('standby')
       this.#relieveStandby(standby('memory low'))
       await this.#relieve(own('memory low')).catch((error: unknown) => {
         if (!(error instanceof BalsaError)) throw error
       })
-      if (isLowOnMemory) this.#hasRemedy()
+      if (isLowOnMemory) this.#hasRemedy('room')
     }
   }
 
-  #hasRemedy(): void {
-    this.remedyUntil = this.#world.events.now + POLL_MS
+  #hasRemedy(kind: keyof SwarmOperator['remedyUntil']): void {
+    this.remedyUntil[kind] = this.#world.events.now + POLL_MS
   }
 
   /** Returns a function that lists the nodes with a condition. */
@@ -129,7 +130,7 @@ export class SwarmOperator {
 
   #freeDisk({ disk, id }: SimulatedNode): void {
     this.#note(`frees space on ${id}`)
-    this.#hasRemedy()
+    this.#hasRemedy(this.#world.ids.includes(id) ? 'room' : 'standby')
     disk.behavior.freeBytes = AMPLE_SPACE
   }
 
@@ -177,6 +178,7 @@ export class SwarmOperator {
   #addMemory(node: SimulatedNode): void {
     if (node.memoryBytes === AMPLE_MEMORY) return
     this.#note(`restarts ${node.id} with more memory`)
+    this.#hasRemedy(this.#world.ids.includes(node.id) ? 'restart' : 'standby')
     node.memoryBytes = AMPLE_MEMORY
     if (node.crash(false)) node.start()
   }

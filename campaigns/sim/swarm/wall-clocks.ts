@@ -6,7 +6,7 @@ import type { WorldView } from '../world-view.ts'
 /** From less than a stamp's validity to a year. */
 const SKEWS_MS = [0, 300, 1500, 10_000, 3_600_000, 365 * 86_400_000]
 
-/** The time allowed for a write or a transfer. One that a guard refuses or delays is simply not checked. */
+/** The time allowed for a write or a transfer. */
 const STEP_MS = 1000
 
 /** Gives each node a wrong wall clock, and keeps setting them forward and back until the faults end. */
@@ -38,7 +38,8 @@ export function writeWithoutRecentStamp(world: WorldView): void {
     let isDone = false
     const key = Buffer.from(`${UNTRACKED_PREFIX}dated`)
     void world.writeAsRoot({ type: 'put', key, value: Buffer.from(occasion) }).then((result) => {
-      if (result !== undefined) world.countRequest(`writes ${occasion}`)
+      if (!world.excuse('a write before the check was refused', result === undefined))
+        world.countRequest(`writes ${occasion}`)
       isDone = true
     })
     wait(() => isDone)

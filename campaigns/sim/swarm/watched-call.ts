@@ -189,10 +189,13 @@ export class WatchedCall {
       case 'RESOURCE_EXHAUSTED':
         return world.excuse('a guard refuses the call')
       case 'INVALID_ARGUMENT':
-        return this.target.job?.hadForeignValue === true
+        return world.excuse(
+          'a key of the application is in the way',
+          this.target.job?.hadForeignValue === true,
+        )
       case 'UNAUTHENTICATED':
       case 'PERMISSION_DENIED':
-        return world.excuse('the caller has lost its permission', access !== undefined)
+        return world.excuse('access control is on', access !== undefined)
       default:
         return (
           this.isImpatient ||

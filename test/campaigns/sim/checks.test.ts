@@ -82,9 +82,10 @@ describe('a deadline after the faults', () => {
     return new World(swarmPlanOf(1, { ...DEFAULT_SWARM, features: [], faults: [] }))
   }
 
-  it('allows no more than its limit if the operator has nothing to do', () =>
+  it('allows no more than its limit if it needs none of the remedies', () =>
     outsidePromises(() => {
       const world = idleWorld()
+      Object.assign(world.swarm!.operator.remedyUntil, { room: 3000, standby: 3000 })
       const deadline = new Deadline(world, 1000)
       assert.equal(
         deadline.wait(() => false),
@@ -96,8 +97,8 @@ describe('a deadline after the faults', () => {
   it('counts from the last remedy, and says so', () =>
     outsidePromises(() => {
       const world = idleWorld()
-      const deadline = new Deadline(world, 1000)
-      world.events.schedule(500, () => (world.swarm!.operator.remedyUntil = 3000))
+      const deadline = new Deadline(world, 1000, ['room'])
+      world.events.schedule(500, () => (world.swarm!.operator.remedyUntil.room = 3000))
       assert.equal(
         deadline.wait(() => false),
         false,
@@ -111,7 +112,7 @@ describe('a deadline after the faults', () => {
   it('passes although remedies never end', () =>
     outsidePromises(() => {
       const world = idleWorld()
-      world.swarm!.operator.remedyUntil = Infinity
+      world.swarm!.operator.remedyUntil.restart = Infinity
       assert.equal(
         new Deadline(world, 1000).wait(() => false),
         false,

@@ -28,6 +28,8 @@ interface ArchiveDir {
   /** The revision at which the archive was started. */
   readonly firstRevision: number
   readonly gaps: ExcusedGaps
+  /** The target's failures so far, and the cluster's revision at the last one. */
+  failures: { readonly count: number; readonly revision: number }
   /** True if a segment was damaged. Only the newest base is then certain to lead to the end. */
   isDamaged: boolean
   /**
@@ -73,6 +75,7 @@ export class ArchiveChecks {
       cluster,
       firstRevision: state.revision,
       gaps: new ExcusedGaps(),
+      failures: { count: 0, revision: -1 },
       isDamaged: false,
       unnumberedUpTo: -1,
     }
@@ -105,6 +108,7 @@ export class ArchiveChecks {
     if (dir === undefined) return
     const { plan, target } = this.#world
     const { revision } = after.state
+    if (target.failures > dir.failures.count) dir.failures = { count: target.failures, revision }
     if (after.featureLevel < Level.Identity && revision > dir.unnumberedUpTo) {
       dir.unnumberedUpTo = revision
       this.#allowGap(dir, 'events are kept only in journals', { first: 0, last: revision })
@@ -115,18 +119,29 @@ export class ArchiveChecks {
     const isCopy =
       before.archiveAndStandby.following !== undefined && after.compactedRevision > before.state.revision
     if (isCopy) this.#dropped(dir, 'a standby copied its source again', before.state.revision)
-    else if (after.compactedRevision > before.compactedRevision && target.hasFailed)
-      this.#dropped(dir, 'a compaction overtook a failed target', after.compactedRevision - 1)
+    else if (after.compactedRevision > before.compactedRevision && target.failures > 0)
+      this.#dropped(
+        dir,
+        'a compaction overtook a failed target',
+        after.compactedRevision - 1,
+        dir.failures.revision,
+      )
   }
 
-  /** The cluster has dropped changes or events, so the archive may break off between its end and `revision`. */
-  #dropped(dir: ArchiveDir, excuse: Excuse, revision: number): void {
+  /**
+   * The cluster has dropped changes or events, so the archive may break off between its end and `revision`.
+   *
+   * @param failedAt an archive that has got past this revision has recovered, and has no excuse
+   */
+  #dropped(dir: ArchiveDir, excuse: Excuse, revision: number, failedAt = Infinity): void {
     void this.#world.target
       .archive(dir.name)
       .catalog()
       .then((catalog) => {
         const archived = reachOf(catalog, catalog.bases[0]?.revision ?? dir.firstRevision)
-        if (archived <= revision) this.#allowGap(dir, excuse, { first: archived, last: revision })
+        const hasRecovered = catalog.segments.some(({ last }) => last > failedAt)
+        if (archived <= revision && !hasRecovered)
+          this.#allowGap(dir, excuse, { first: archived, last: revision })
       })
   }
 
@@ -251,7 +266,7 @@ export class ArchiveChecks {
 
   #countComplete(dir: ArchiveDir, gaps: readonly Span[]): void {
     const world = this.#world
-    const target = world.target.hasFailed ? 'failed' : 'worked'
+    const target = world.target.failures > 0 ? 'failed' : 'worked'
     world.checked('gaps in an archive')
     world.count(gaps.length === 0 ? 'archive: complete at the end' : 'archive: with an excused gap')
     world.traits.add(`an archive whose target ${target}: ${dir.gaps.isEmpty ? 'no gap' : 'a gap'} allowed`)
