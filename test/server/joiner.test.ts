@@ -30,7 +30,7 @@ class Fixture {
   voters = IDS
   connected = ['n2', 'n3']
   /** The leader's history, and that of n1. */
-  history: Pick<MembersResponse, 'lineage' | 'configurationIndex'> = {}
+  history: Pick<MembersResponse, 'lineage' | 'configurationIndex' | 'isChanging'> = {}
   own = { lineage: Lineage.NONE, configurationIndex: 0, isEmpty: true }
   /** Handles a request to change the members. */
   change: (action: string, endpoint: string) => void = () => {}
@@ -154,6 +154,18 @@ describe('Joiner', () => {
       assert.equal(actions.includes('learner'), asksAgain)
       assert.equal(/is not a member/.test(fixture.logged.join()), situation === 'it was removed')
     })
+
+  it('finishes once the leader has committed its role, although its own log lacks that', async () => {
+    const fixture = new Fixture(undefined, 'off')
+    fixture.own.isEmpty = false
+    fixture.history = { isChanging: true }
+    const outcome = fixture.join()
+    await fixture.clock.advance(5000)
+    assert.equal(outcome.settled, false)
+    fixture.history = { isChanging: false }
+    await fixture.clock.advance(1000)
+    assert.equal(outcome.settled, true)
+  })
 
   it('keeps damaged data in place while the leader has no majority without this node', async () => {
     const fixture = new Fixture()

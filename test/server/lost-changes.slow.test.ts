@@ -5,6 +5,7 @@ import { outsidePromises, runMicrotasks } from '../../campaigns/sim/engine/micro
 import type { SimulatedNode } from '../../campaigns/sim/node.ts'
 import { selfRepairPlanOf } from '../../campaigns/sim/self-repair/plan.ts'
 import { type MemberAction, memberChange } from '../../src/wire/admin/members.ts'
+import { decodePeerFrame } from '../../src/wire/peers/message.ts'
 
 const FOUNDERS = ['n1', 'n2', 'n3']
 const ELECTION_MS = 2000
@@ -20,6 +21,7 @@ class Growth {
     latencyMs: 1,
     syncMs: 1,
     maxSyncMs: 2,
+    logKeepBytes: 2 ** 20,
     priorities: new Map(),
     selfRepair: { ...selfRepairPlanOf(1, 4), founders: FOUNDERS, voters: 3, removeAfterMs: 600_000 },
   })
@@ -50,10 +52,28 @@ class Growth {
       assert.ok(this.calm.world.events.next(end), 'it never happened')
   }
 
+  /** Restarts n4, and changes its role while it misses these frames. */
+  changeAfterRestart(action: MemberAction, loses: (frame: Uint8Array) => boolean): void {
+    const { calm, joiner } = this
+    const links = FOUNDERS.map((id) => calm.world.network.link(id, 'n4'))
+    for (const link of links) link.loses = loses
+    joiner.switchOff()
+    joiner.switchOn()
+    calm.advance(5 * ELECTION_MS)
+    this.change(action, 'n4')
+    calm.advance(2 * ELECTION_MS)
+    for (const link of links) link.loses = undefined
+    calm.advance(5 * ELECTION_MS)
+  }
+
   change(action: MemberAction, id: string): void {
     const request = { changes: [memberChange(action, id)], force: true }
     assert.equal(this.calm.waitFor(this.leader!.replica!.memberChanges.change(request)), undefined)
   }
+}
+
+function hasEntries(frame: Uint8Array): boolean {
+  return decodePeerFrame(frame).messages.some((each) => each.type === 'append' && each.entries.length > 0)
 }
 
 /** What happens to n4 while the leader cannot commit its change. */
@@ -128,26 +148,26 @@ describe('a joining node', () => {
         assert.equal(growth.role, undefined)
       }))
 
-  for (const [joinAs, action, role] of [
-    ['learner', 'remove', undefined],
-    ['voter', 'learner', 'learner'],
-  ] as const)
-    for (const selfRepair of EITHER)
-      it(`does not undo "${action}" after a restart as a ${joinAs} that no leader reaches (self-repair ${selfRepair ? 'on' : 'off'})`, () =>
-        outsidePromises(() => {
-          const growth = new Growth(joinAs, selfRepair)
-          const { calm, joiner } = growth
-          growth.until(() => growth.role === joinAs && joiner.isReady)
-          calm.advance(ELECTION_MS)
-          const links = FOUNDERS.map((id) => calm.world.network.link(id, 'n4'))
-          for (const link of links) link.loses = () => true
-          joiner.switchOff()
-          joiner.switchOn()
-          calm.advance(5 * ELECTION_MS)
-          growth.change(action, 'n4')
-          calm.advance(2 * ELECTION_MS)
-          for (const link of links) link.loses = undefined
-          calm.advance(5 * ELECTION_MS)
-          assert.equal(growth.role, role)
-        }))
+  for (const selfRepair of EITHER) {
+    const setting = `self-repair ${selfRepair ? 'on' : 'off'}`
+
+    it(`stays a learner if it is demoted after a restart, while no leader reaches it (${setting})`, () =>
+      outsidePromises(() => {
+        const growth = new Growth('voter', selfRepair)
+        growth.until(() => growth.role === 'voter')
+        growth.calm.advance(ELECTION_MS)
+        growth.changeAfterRestart('learner', () => true)
+        assert.equal(growth.role, 'learner')
+      }))
+
+    it(`stays out if it is removed after a restart, while it catches up (${setting})`, () =>
+      outsidePromises(() => {
+        const growth = new Growth('learner', selfRepair)
+        const links = FOUNDERS.map((id) => growth.calm.world.network.link(id, 'n4'))
+        for (const link of links) link.loses = hasEntries
+        growth.until(() => growth.joiner.replica?.standing().isEmpty === false)
+        growth.changeAfterRestart('remove', hasEntries)
+        assert.equal(growth.role, undefined)
+      }))
+  }
 })
