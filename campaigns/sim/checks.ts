@@ -27,6 +27,7 @@ export const CHECKS = {
     },
   },
   election: { mode: 'swarm' },
+  'replicating large writes': { mode: 'swarm' },
   'quota removal': { mode: 'swarm' },
   'ending operations': {
     mode: 'swarm',

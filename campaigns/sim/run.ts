@@ -16,7 +16,7 @@ import { expectSlowLeaderToLeave } from './swarm/leadership.ts'
 import { Process } from './engine/process.ts'
 import { createClient } from './workload/library.ts'
 import { Rng } from './engine/rng.ts'
-import { expectCatchUpOverFullUplink, limitBandwidth } from './swarm/full-uplink.ts'
+import { expectCatchUpOverFullUplink, limitBandwidth, UPLINK_BYTES_PER_MS } from './swarm/full-uplink.ts'
 import { HeavyWriters } from './swarm/heavy-writer.ts'
 import { ImpairedMinority } from './swarm/impaired-minority.ts'
 import { SuspendedClient } from './swarm/suspended-client.ts'
@@ -96,6 +96,9 @@ const IDLE_SESSIONS_MS = 10_000
 /** The time allowed for conditions to clear, and for archives and standbys to catch up, in milliseconds. */
 const CONDITIONS_MS = 30_000
 
+/** By the manual, a node that has fallen behind twice stays stale until it has kept up for this many milliseconds. */
+const KEEP_UP_MS = 15_000
+
 /** How long a client may take to notice that its node has lost power, in milliseconds. */
 const KEEPALIVE_MS = 1.5 * CLIENT_STALL_TIMEOUT_MS
 
@@ -142,6 +145,7 @@ class Run {
     }
     makeMistake(world)
     this.#expectLeader()
+    if (hasBandwidth) this.#expectLargeWritesReplicated()
     this.#expectNoQuota()
     this.#expectWork()
     this.#expectLocks()
@@ -250,6 +254,22 @@ class Run {
   #expectLeader(): void {
     const { plan } = this.#world
     this.#expect('election', ELECTIONS * plan.electionMs + RECOVERY_MS, () => this.#leaderProblem())
+  }
+
+  /** The uplinks are below the manual's minimum, so a few large writes fill them for longer than the next checks wait. */
+  #expectLargeWritesReplicated(): void {
+    const world = this.#world
+    const { ids, invariants, swarm } = world
+    const writes = swarm!.sessionless
+    if (writes === undefined || writes.largeBytes === 0) return
+    const sendMs = (writes.largeBytes * ids.length) / UPLINK_BYTES_PER_MS
+    let lastIndex: number | undefined
+    this.#expect('replicating large writes', KEEPALIVE_MS + sendMs, () => {
+      if (writes.pending > 0) return 'a write without a session got no response'
+      lastIndex ??= world.leaderNode?.replica?.view().lastIndex
+      const behind = ids.find((id) => invariants.shadows.get(id)!.machineIndex < (lastIndex ?? Infinity))
+      return behind && `${behind} did not apply entry ${lastIndex}`
+    })
   }
 
   /** The checks that follow need room for their writes. */
@@ -434,7 +454,7 @@ class Run {
     if (writes === undefined || plan.nodes < 3) return
     const rng = Rng.of(plan.seed, 'failovers')
     for (let round = 0; round < 2; round++) {
-      this.#expect('convergence', RECOVERY_MS, () => {
+      this.#expect('convergence', RECOVERY_MS + KEEP_UP_MS, () => {
         const stale = nodes.find(({ replica }) => replica?.isStale)
         return stale && `${stale.id} did not catch up`
       })

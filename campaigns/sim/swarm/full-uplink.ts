@@ -6,7 +6,7 @@ import type { World } from '../world.ts'
 import { hidesSlowLinks, LIMIT_MS, replaceLeader, settle, writeUntil } from './leadership.ts'
 
 /** The data takes 17 s to pass through an uplink, which is longer than a leader needs to find itself slow. */
-const UPLINK_BYTES_PER_MS = 400
+export const UPLINK_BYTES_PER_MS = 400
 const VALUE_BYTES = 250_000
 const KEYS = Array.from({ length: 28 }, (_, i) => Buffer.from(`${UNTRACKED_PREFIX}large${i}`))
 

@@ -85,6 +85,8 @@ interface Write {
 export class SessionlessWrites {
   /** The number of calls that await a response. */
   pending = 0
+  /** The size of all large writes so far. */
+  largeBytes = 0
   readonly #world: WorldView
   readonly #rng: Rng
   readonly #dial: Dial
@@ -132,6 +134,7 @@ export class SessionlessWrites {
     const number = this.#writes.size + 1
     const translation = rng.weighted(kinds, ([weight]) => weight)[1](number)
     const { path, request } = translation
+    if (request.length > LARGE_BYTES) this.largeBytes += request.length
     const write: Write = { name: `write ${number} (${path} at ${node.id})` }
     this.#writes.set(number, write)
     const needsLeader = !isSurvivor && rng.chance(0.2)
