@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
 import type { Pending, PendingWrite } from '../../src/replica/pending.ts'
 import { Store } from '../../src/replica/store.ts'
 import { decodeCommand, encodeCommand } from '../../src/wire/log/command.ts'
 import { MAX_FAST_BYTES } from '../../src/wire/exchange/fast-writes.ts'
 import { WHOLE_RANGE } from '../../src/wire/keys/range.ts'
 import type { Operation, Transaction } from '../../src/wire/types.ts'
+import type { RetentionHold } from '../../src/replica/state/compaction-schedule.ts'
 
 const LIMITS = { maxKeyBytes: 1024, maxValueBytes: 1 << 20, maxRequestBytes: 1 << 21 }
 
@@ -115,5 +117,39 @@ describe("a node's store", () => {
     ]
     for (const [operation, session] of others)
       assert.match(outcomeOf(operation, session), /^a fast write must be a small put or delete in a session/)
+  })
+})
+
+describe('a compaction to a revision that the leader has not applied', () => {
+  const latest = { session: 0, revision: 7, succeeded: false, current: undefined }
+
+  /** The leader has applied revision 1. The rest of its log turns the archive on, and reaches revision 7. */
+  async function compact(revision: number) {
+    const [written, archived, responses] = [[] as number[], [] as number[], [] as unknown[]]
+    const compaction = { appliedRevision: 1, retention: undefined as RetentionHold | undefined }
+    const write = ({ operation, request }: PendingWrite): void => {
+      assert.ok(operation?.type === 'compact')
+      if (operation.revision === revision) return void written.push(revision)
+      const release = async (upTo: number) => void archived.push(upTo)
+      compaction.retention = { neededAfter: () => 1, hurry: () => true, release }
+      request.succeed(latest)
+    }
+    const never = (): void => assert.fail('only writes come here')
+    const store = new Store({ write, read: never, readApplied: never, hold: never }, LIMITS, compaction)
+    const request = { succeed: (result: unknown) => void responses.push(result), fail: never }
+    store.write(
+      { session: 0, sequence: 0, firstUnacked: 0, operation: { type: 'compact', revision } },
+      request,
+    )
+    await setImmediate()
+    return { written, archived, responses }
+  }
+
+  it('waits for an archive that the leader did not know of yet', async () => {
+    assert.deepEqual(await compact(5), { written: [5], archived: [5], responses: [] })
+  })
+
+  it('gets an unsuccessful result, not an error, if the revision is in the future', async () => {
+    assert.deepEqual(await compact(8), { written: [], archived: [], responses: [latest] })
   })
 })

@@ -144,19 +144,6 @@ describe('the archive', () => {
     assert.deepEqual(lostUpTo, [-1, 7])
   })
 
-  it('gives a compaction to a future revision an unsuccessful result, not an error', async () => {
-    const node = fakeReplica()
-    const result = { session: 0, revision: 1, succeeded: false, current: undefined }
-    const store: Pick<Replica['store'], 'write'> = { write: (_command, request) => request.succeed(result) }
-    Object.assign(node.replica, { store })
-    Object.assign(node.replica.machine, { compactedRevision: 0 })
-    await manage(node.replica)
-    node.setArchive('a')
-    node.become('leader', 2)
-    const [hold] = node.holds
-    assert.deepEqual(await hold!.release(5, undefined), result)
-  })
-
   it('listens to entries and holds history only while it is on', async () => {
     const node = fakeReplica()
     const { replica, holds } = node

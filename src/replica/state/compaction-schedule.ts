@@ -1,7 +1,6 @@
 import type { Clock } from '../../common/clock.ts'
-import type { CallerIdentity } from '../../kv/access/identity.ts'
 import type { RetentionPolicy } from '../../kv/history/retention.ts'
-import type { ApplyResult } from '../../kv/types.ts'
+import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { MAX_DEBT_MS } from '../../wire/access/limits.ts'
 import type { HistoryLimit } from './history-limit.ts'
 import type { CurrentState } from './current-state.ts'
@@ -24,10 +23,10 @@ export interface RetentionHold {
   /** The revision after which the history is still needed. */
   neededAfter(): number
   /**
-   * Called when a client wants to compact to this revision. Returns undefined if it need not wait; otherwise a
-   * promise of undefined once it may proceed, or of its response if it may not.
+   * Called when a client wants to compact to this revision, which is applied. Returns undefined if it need not wait; otherwise a
+   * promise of undefined once it may proceed, or of its error if it may not.
    */
-  release(revision: number, user: CallerIdentity): Promise<ApplyResult | undefined> | undefined
+  release(revision: number): Promise<ErrorDetail | undefined> | undefined
   /** Called while there is no room for the history that it needs. Returns false if it is not catching up. */
   hurry(): boolean
 }
@@ -73,6 +72,10 @@ export class CompactionSchedule {
 
   get retention(): RetentionHold | undefined {
     return this.#retention
+  }
+
+  get appliedRevision(): number {
+    return this.#state.machine.revision
   }
 
   /** Registers the retention hold; there is only one at a time. Returns a function that removes it. */

@@ -1,11 +1,8 @@
 import { waitAtMost, timeOfDay } from '../../../common/clock.ts'
-import type { CallerIdentity } from '../../../kv/access/identity.ts'
-import type { ApplyResult } from '../../../kv/types.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import { whileLeader } from '../../../replica/while-leader.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../../../wire/recovery/archive.ts'
 import { type ErrorDetail, invalid, refusalFor } from '../../../wire/errors/error-detail.ts'
-import type { Command } from '../../../wire/types.ts'
 import type { ArchiveSettings } from '../../../wire/recovery/archive-and-standby.ts'
 import type { Archiver, ArchiverDeps } from './archiver.ts'
 import { JournalFile, type JournalPage, type JournalStore } from './journal-file.ts'
@@ -27,17 +24,6 @@ const NO_PROGRESS = Object.freeze({
 
 /** How long a client's compaction waits for the archive. `etcdctl` times out after five seconds. */
 const COMPACTION_WAIT_MS = 4000
-
-/** No cluster reaches this revision. */
-const UNREACHABLE = Number.MAX_SAFE_INTEGER
-
-/** Discards nothing, needs the same permission as any compaction, and returns the revision after the earlier writes. */
-const EMPTY_COMPACTION: Command = {
-  session: 0,
-  sequence: 0,
-  firstUnacked: 0,
-  operation: { type: 'compact', revision: UNREACHABLE },
-}
 
 /** History that has no room is discarded once the archive has taken none of it for this many milliseconds. */
 const MAX_STALL_MS = 60_000
@@ -113,18 +99,6 @@ export class ArchiveManager {
     const { isStopping, machine, status } = this.#deps.replica
     const isLeader = !isStopping && status.role === 'leader'
     return isLeader && revision > Math.max(this.#archived, machine.compactedRevision)
-  }
-
-  /** A revision that the leader has not applied yet may exist by the time that a compaction to it is applied. */
-  async #release(revision: number, user: CallerIdentity): Promise<ApplyResult | undefined> {
-    const { machine, store } = this.#deps.replica
-    if (revision > machine.revision) {
-      const latest = await new Promise<ApplyResult>((resolve) =>
-        store.write(EMPTY_COMPACTION, { user, succeed: resolve, fail: resolve }),
-      )
-      if ('code' in latest || revision > latest.revision) return latest
-    }
-    return this.#catchUp(revision)
   }
 
   /**
@@ -250,8 +224,7 @@ export class ArchiveManager {
     const removeHold = replica.compaction.retain({
       neededAfter: () => this.#archived,
       hurry: () => this.#hurry(),
-      release: (revision, user) =>
-        revision < UNREACHABLE && this.#needs(revision) ? this.#release(revision, user) : undefined,
+      release: (revision) => (this.#needs(revision) ? this.#catchUp(revision) : undefined),
     })
     this.#disable = () => {
       unsubscribe()
