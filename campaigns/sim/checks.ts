@@ -203,7 +203,10 @@ export const CHECKS = {
   },
   'messages to older releases': {
     mode: 'swarm',
-    excuses: { 'a rollback is not noticed yet': 'A follower learns of it only when its own stream ends.' },
+    excuses: {
+      'a rollback is not noticed yet': 'A follower learns of it only when its own stream ends.',
+      'an old node was added after the level rose': 'older-releases.md#feature-levels',
+    },
   },
 
   // ---- self-repair ----

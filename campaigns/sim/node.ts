@@ -53,6 +53,7 @@ import { status } from '../../src/rpc/status.ts'
 import type { TimeModel } from './time-model.ts'
 import { CURRENT_RELEASE, type Release } from './releases.ts'
 import type { Check, Excuse } from './checks.ts'
+import { membersOf } from '../../src/raft/configuration.ts'
 
 export { SILENT }
 
@@ -556,7 +557,7 @@ export class SimulatedNode {
             if (!process.alive) return
             if (this.#entryMs > 0) this.staySlow(this.#entryMs)
             invariants?.applied(id, entry, result, hash)
-            this.#expectSupported(entry)
+            this.#expectSupported(entry, machine)
             if (machine.revision > revision) times?.applied(entry, machine)
             revision = machine.revision
             this.#world.applied(entry, result, machine, hash)
@@ -680,13 +681,18 @@ export class SimulatedNode {
   }
 
   /** An older release would have to stop at an entry that it does not support. */
-  #expectSupported(entry: LogEntry): void {
-    const needed = levelOf(entry)
-    if (needed > this.#oldestRelease.level)
-      this.#world.broken(
-        'feature levels',
-        `${this.id} supports level ${this.#oldestRelease.level}, but entry ${entry.index} requires ${needed}`,
-      )
+  #expectSupported(entry: LogEntry, { configuration: placed }: StateMachine): void {
+    const [needed, supported] = [levelOf(entry), this.#oldestRelease.level]
+    if (needed <= supported) return
+    const isMember = placed === undefined || membersOf(placed.configuration).includes(this.id)
+    if (isMember || entry.kind !== EntryKind.FeatureLevel) {
+      const what = `${this.id} supports level ${supported}, but entry ${entry.index} requires ${needed}`
+      return this.#world.broken('feature levels', what)
+    }
+    // It stops here, and the operator upgrades it, as its message says.
+    this.#world.excuse?.('an old node was added after the level rose')
+    this.#oldestRelease = CURRENT_RELEASE
+    this.#world.events.after(0, () => this.#restart(false))
   }
 
   /** The process exited on its own. Restarts it shortly, as a supervisor would. */
