@@ -123,33 +123,50 @@ describe("a node's store", () => {
 describe('a compaction to a revision that the leader has not applied', () => {
   const latest = { session: 0, revision: 7, succeeded: false, current: undefined }
 
-  /** The leader has applied revision 1. The rest of its log turns the archive on, and reaches revision 7. */
-  async function compact(revision: number) {
-    const [written, archived, responses] = [[] as number[], [] as number[], [] as unknown[]]
-    const compaction = { appliedRevision: 1, retention: undefined as RetentionHold | undefined }
+  /** The leader of term 2 has applied revision 1, and its log reaches revision 7. Returns what happens, in order. */
+  async function compact(revision: number, appliedTerm: number, archive: 'none' | 'in the log' | 'proposed') {
+    const steps: unknown[] = []
+    const compaction = { retention: undefined as RetentionHold | undefined }
+    const release = async (upTo: number) => void steps.push(`archives ${upTo}`)
     const write = ({ operation, request }: PendingWrite): void => {
-      assert.ok(operation?.type === 'compact')
-      if (operation.revision === revision) return void written.push(revision)
-      const release = async (upTo: number) => void archived.push(upTo)
-      compaction.retention = { neededAfter: () => 1, hurry: () => true, release }
-      request.succeed(latest)
+      if (operation?.type !== 'compact') return
+      if (operation.revision === revision) return void steps.push(`proposes ${revision}`)
+      steps.push('applies its log')
+      if (archive !== 'none') compaction.retention = { neededAfter: () => 1, hurry: () => true, release }
+      request!.succeed(latest)
     }
     const never = (): void => assert.fail('only writes come here')
-    const store = new Store({ write, read: never, readApplied: never, hold: never }, LIMITS, compaction)
-    const request = { succeed: (result: unknown) => void responses.push(result), fail: never }
-    store.write(
-      { session: 0, sequence: 0, firstUnacked: 0, operation: { type: 'compact', revision } },
-      request,
-    )
+    const store = new Store({ write, read: never, readApplied: never, hold: never }, LIMITS, {
+      compaction,
+      driver: { status: { term: 2 } },
+      state: { machine: { revision: 1, applied: { index: 3, term: appliedTerm, checksum: 0 } } },
+    })
+    if (archive === 'proposed') void store.changeArchiveOrStandby({ type: 'setArchive', archive: undefined })
+    const command = {
+      session: 4,
+      sequence: 1,
+      firstUnacked: 1,
+      operation: { type: 'compact', revision },
+    } as const
+    store.write(command, { succeed: (result) => void steps.push(result), fail: never })
     await setImmediate()
-    return { written, archived, responses }
+    return steps
   }
 
-  it('waits for an archive that the leader did not know of yet', async () => {
-    assert.deepEqual(await compact(5), { written: [5], archived: [5], responses: [] })
+  it('waits for an archive that a new leader has yet to find in its log', async () => {
+    assert.deepEqual(await compact(5, 1, 'in the log'), ['applies its log', 'archives 5', 'proposes 5'])
   })
 
-  it('gets an unsuccessful result, not an error, if the revision is in the future', async () => {
-    assert.deepEqual(await compact(8), { written: [], archived: [], responses: [latest] })
+  it('waits for an archive that is only proposed', async () => {
+    assert.deepEqual(await compact(5, 2, 'proposed'), ['applies its log', 'archives 5', 'proposes 5'])
+  })
+
+  it('gets an unsuccessful result, not an error, if there is an archive and the revision is in the future', async () => {
+    assert.deepEqual(await compact(8, 1, 'in the log'), ['applies its log', latest])
+  })
+
+  it('stays in its session if there is no archive, and in its place if the leader knows that', async () => {
+    assert.deepEqual(await compact(8, 1, 'none'), ['applies its log', 'proposes 8'])
+    assert.deepEqual(await compact(8, 2, 'none'), ['proposes 8'])
   })
 })

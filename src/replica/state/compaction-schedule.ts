@@ -74,10 +74,6 @@ export class CompactionSchedule {
     return this.#retention
   }
 
-  get appliedRevision(): number {
-    return this.#state.machine.revision
-  }
-
   /** Registers the retention hold; there is only one at a time. Returns a function that removes it. */
   retain(hold: RetentionHold): () => void {
     this.#retention = hold

@@ -294,7 +294,7 @@ function drivenParts(
   memory?.onFailure((error) => driver.fail(error))
   switchToSegments({ checkpointer, directory, events, state }, (error) => driver.fail(error))
   const snapshotReceiver = new ReplicaSnapshotReceiver({ clock, directory, driver, logger, raft })
-  const store = new Store(driver, config, compaction)
+  const store = new Store(driver, config, { compaction, driver, state })
   return {
     applied,
     checkpointer,
