@@ -92,6 +92,7 @@ export const CHECKS = {
   'an impaired minority': {
     mode: 'swarm',
     excuses: {
+      'a balancer picks among several impaired nodes': 'proxies.md#when-a-node-behind-a-proxy-fails',
       'a silent node holds stock clients': 'grpc-behavior.md#etcds-clients-in-a-failover',
       "an operator's write behind a balancer": "It relies on HTTP/2's handshake, which is not simulated.",
     },

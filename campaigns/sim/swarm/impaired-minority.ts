@@ -118,7 +118,9 @@ export class ImpairedMinority {
     await this.#phase.until(() =>
       mirrors.every((mirror) => mirror.connected && mirror.get(KEY)?.text() === value),
     )
-    if (held.signal.aborted) this.#fail(`a lock was lost: ${String(held.signal.reason)}`)
+    const isUnlucky = this.#balancer !== undefined && this.#victims.size > 1
+    if (held.signal.aborted && !world.excuse('a balancer picks among several impaired nodes', isUnlucky))
+      this.#fail(`a lock was lost: ${String(held.signal.reason)}`)
     this.#phase.begin('passing a lock on', boundMs)
     await this.#phase.retry(() => held.release())
     await turn
