@@ -28,10 +28,13 @@ export function expectSlowLeaderToLeave(world: World): void {
   const mustLeave = !world.excuse('the slow leader has the highest priority', !hasSuccessor)
   const drawn = Rng.of(plan.seed, 'slow leader').pick(['roundTripMs', 'syncMs'] as const)
   const aspect = drawn === 'roundTripMs' && hidesSlowLinks(world) ? 'syncMs' : drawn
+  // The manual promises a handover only to a voter that is twice as fast, which one with erratic syncs is not always.
+  for (const { disk } of world.nodes) disk.behavior.maxSyncMs = 2 * plan.syncMs
   const undo = slowDown(world, slow, aspect, aspect === 'syncMs' ? 140 : 180)
   world.checked('replacing a slow leader')
   settle(world, mustLeave ? slow : undefined)
   undo()
+  for (const { disk } of world.nodes) disk.behavior.maxSyncMs = plan.maxSyncMs
 }
 
 export function hidesSlowLinks(world: World): boolean {
