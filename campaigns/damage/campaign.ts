@@ -1,4 +1,4 @@
-import { copyFileSync, linkSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
+import { copyFileSync, existsSync, linkSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import * as path from 'node:path'
 import { StopError } from '../../src/common/errors.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
@@ -72,10 +72,13 @@ async function runCase(
   const corruption = corrupt(directory, image, fileClass, Rng.of(seed, `case ${number}`))
   try {
     const differs = await comparison.compare(directory)
+    const { stray } = corruption
+    if (stray !== undefined && !existsSync(path.join(directory, stray))) differs.push(`${stray} is gone`)
     const verdict = differs.length === 0 ? 'harmless' : 'missed'
     return { ...corruption, number, verdict, detail: differs.join(', ') }
   } catch (error) {
-    const refused = error instanceof StopError && REFUSALS.includes(error.exitCode)
+    const refused =
+      error instanceof StopError && REFUSALS.includes(error.exitCode) && corruption.stray === undefined
     return { ...corruption, number, verdict: refused ? 'detected' : 'missed', detail: String(error) }
   } finally {
     rmSync(directory, { recursive: true, force: true })

@@ -40,11 +40,17 @@ export interface Comparison {
 }
 
 export async function contentComparison(reference: string): Promise<Comparison> {
+  const loaded = await load(reference)
+  const trimmedLog = await logOf(loaded, loaded.machine.applied).finally(() => loaded.directory.close())
   const expected = await contentOf(reference)
   return {
     async compare(directory) {
       const found = await contentOf(directory)
-      return (Object.keys(expected) as (keyof Content)[]).filter((part) => found[part] !== expected[part])
+      const parts = (Object.keys(expected) as (keyof Content)[]).filter(
+        (part) => found[part] !== expected[part],
+      )
+      // The entries up to the checkpoint are no data.
+      return parts.filter((part) => part !== 'log' || found.log !== trimmedLog)
     },
   }
 }
@@ -91,9 +97,14 @@ export async function replay(
   machine.checkpointWritten()
 }
 
-async function logOf({ directory, recovered }: LoadedReplica): Promise<string> {
-  const { hardState, boundary, last } = recovered
-  const hash = createHash('sha256').update(JSON.stringify([hardState, boundary, last]))
+async function logOf(
+  { directory, recovered }: LoadedReplica,
+  boundary = recovered.boundary,
+): Promise<string> {
+  const { hardState, last } = recovered
+  const hash = createHash('sha256').update(
+    JSON.stringify([hardState, boundary.index, boundary.term, boundary.checksum, last]),
+  )
   for (let from = boundary.index + 1; from <= last.index;) {
     const { entries } = await directory.logStore.read(from, last.index, 1024 * 1024)
     for (const entry of entries) hash.update(entry.encoded)

@@ -1,4 +1,4 @@
-import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import * as path from 'node:path'
 import type { Rng } from '../sim/engine/rng.ts'
 import type { Image } from './images.ts'
@@ -18,6 +18,8 @@ export const FILE_CLASSES: Readonly<Record<string, (directory: string) => string
   mark: () => ['mark'],
   peers: () => ['peers'],
   starts: () => ['starts'],
+  deleted: databasesOf,
+  stray: databasesOf,
 })
 
 /** One change to one file. */
@@ -27,6 +29,8 @@ export interface Corruption {
   readonly file: string
   /** A description of the damage. */
   readonly what: string
+  /** A file that does not belong to the node. The node must start, and leave it alone. */
+  readonly stray?: string
 }
 
 interface Target {
@@ -59,6 +63,8 @@ const KINDS: readonly Kind[] = Object.freeze([
 export function corrupt(directory: string, image: Image, fileClass: string, rng: Rng): Corruption {
   const siblings = FILE_CLASSES[fileClass]!(directory)
   const file = rng.pick(siblings)
+  if (fileClass === 'deleted') return { fileClass, file, what: deleteFiles(directory, file, rng) }
+  if (fileClass === 'stray') return { fileClass, file, ...addStray(directory, file, rng) }
   const location = path.join(directory, file)
   for (;;) {
     // Read it again; a kind that does not apply leaves it unchanged.
@@ -66,6 +72,39 @@ export function corrupt(directory: string, image: Image, fileClass: string, rng:
     const what = rng.pick(KINDS)(target, rng)
     if (what !== undefined) return { fileClass, file, what }
   }
+}
+
+function databasesOf(directory: string): string[] {
+  return readdirSync(directory)
+    .filter((name) => /^(log|state)(-\d+)?$/.test(name))
+    .sort()
+}
+
+/** Deletes a whole database, or the write-ahead files of several, as a cleaner of old logs does. */
+function deleteFiles(directory: string, database: string, rng: Rng): string {
+  if (rng.chance(0.5)) {
+    rmSync(path.join(directory, database), { recursive: true })
+    return 'deleted'
+  }
+  const names = databasesOf(directory).filter((name) => name === database || rng.chance(0.2))
+  for (const file of filesOf(directory, new RegExp(`^(${names.join('|')})$`), /\.log$/))
+    rmSync(path.join(directory, file))
+  return `without *.log, in ${names.join(', ')}`
+}
+
+/** Adds a copy of a database, a file or another program's directory, with a name like a database's. */
+function addStray(directory: string, database: string, rng: Rng): Pick<Corruption, 'stray' | 'what'> {
+  const kind = rng.pick(['copy', 'file', 'directory'])
+  const suffixes =
+    kind === 'copy' ? ['20270104', '1.bak', 'old'] : ['20270104', 'machine', String(1 + rng.below(60))]
+  const name = `${rng.pick(['log', 'state'])}-${rng.pick(suffixes)}`
+  const location = path.join(directory, name)
+  if (existsSync(location)) return addStray(directory, database, rng)
+  if (kind === 'copy') cpSync(path.join(directory, database), location, { recursive: true })
+  if (kind === 'directory') mkdirSync(location)
+  const stray = kind === 'file' ? name : path.join(name, kind === 'copy' ? 'CURRENT' : 'notes.txt')
+  if (kind !== 'copy') writeFileSync(path.join(directory, stray), 'notes')
+  return { stray, what: `beside a ${kind} called ${name}` }
 }
 
 function filesOf(directory: string, database: RegExp, file: RegExp): string[] {

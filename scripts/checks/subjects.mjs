@@ -16,7 +16,7 @@ export const ELSEWHERE = [
     tests: ['test/workarounds/', 'test/docs/workarounds*', 'test/cli/start-up*'],
   },
   { paths: ['src/coordination/'], tests: ['test/client/**/*lock*', 'test/client/**/*once*'] },
-  { paths: ['src/storage/'], tests: ['test/storage/', 'test/conformance/*store*'] },
+  { paths: ['src/storage/'], tests: ['test/storage/', 'test/evidence/data*', 'test/conformance/*store*'] },
   { paths: ['src/transport/'], tests: ['test/transport/', 'test/conformance/*transport*'] },
   { paths: ['src/tools/chaos/'], tests: ['test/chaos/'] },
   { paths: ['src/tools/check/'], tests: ['test/check/'] },

@@ -8,7 +8,7 @@ import { EntryKind } from '../raft/types.ts'
 import { sealEntries } from '../wire/log/entry.ts'
 import { type ArchiveOrStandbyChange, archiveOrStandbyChange } from '../wire/recovery/archive-and-standby.ts'
 import { hasChanges, hasEvent, type RevisionRecord, spansIn } from '../wire/recovery/revision-record.ts'
-import { checkpoint } from '../storage/recovery/copy.ts'
+import { checkpoint } from '../storage/recovery/contents.ts'
 import type { StateStore } from '../storage/state/state-store.ts'
 
 /** A replay reads no value twice, so it needs little cache. */

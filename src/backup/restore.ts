@@ -7,7 +7,6 @@ import { MAX_FIRST_REVISION, revisionOfNow } from '../kv/succession.ts'
 import type { LogPosition, NodeId } from '../raft/types.ts'
 import { FIRST_STATE } from '../storage/data-directory.ts'
 import { LOG } from '../storage/log/segment-files.ts'
-import { Segments } from '../storage/log/segments.ts'
 import { fileWriteFailure } from '../storage/disk-failure.ts'
 import type { Disk } from '../storage/disk.ts'
 import { importSnapshot } from './etcd-snapshot/import.ts'
@@ -21,9 +20,9 @@ import {
   writeUnfinished,
 } from '../storage/identity.ts'
 import { type InheritedState, type InheritOptions, inheritState } from '../storage/state/inherited-state.ts'
-import { LevelLogStore } from '../storage/log/level-log-store.ts'
+import { createLog } from '../storage/log/create-log.ts'
 import { LevelStateStore } from '../storage/state/level-state-store.ts'
-import { Mark, MARK_FILE } from '../storage/log/mark.ts'
+import { MARK_FILE } from '../storage/log/mark.ts'
 import { convertState, READ_OPTIONS, sortDatabaseName } from '../storage/migration/conversion.ts'
 import { NodeDisk, SEQUENTIAL_ACCESS, TEMP_SUFFIX } from '../storage/node-disk.ts'
 import { PeersFile, PEERS_FILE } from '../storage/peers-file.ts'
@@ -205,7 +204,10 @@ async function finishNodes(
     signal?.throwIfAborted()
     await duplicateState(first, disk)
   }
-  for (const disk of disks) await createLog(disk, boundary)
+  for (const disk of disks) {
+    await createLog(disk, FIRST_STATE, boundary)
+    await (await PeersFile.create(disk)).close()
+  }
   signal?.throwIfAborted()
   for (const [i, { id }] of nodes.entries()) {
     const identity = newIdentity({ nodeId: id, clusterName, members }, draw())
@@ -287,18 +289,4 @@ async function duplicateState(from: Disk, to: Disk): Promise<void> {
     throw fileWriteFailure(error, target)
   }
   await to.syncDatabase(FIRST_STATE)
-}
-
-/** Creates an empty log that starts after the state's last entry. */
-async function createLog(disk: Disk, boundary: LogPosition): Promise<void> {
-  const segments = await Segments.open(disk, { createIfMissing: true })
-  const mark = await Mark.open(disk)
-  const log = new LevelLogStore({ segments, mark, path: disk.path })
-  try {
-    await log.create(FIRST_STATE, boundary)
-  } finally {
-    await log.close()
-  }
-  await disk.syncDatabase(LOG)
-  await (await PeersFile.create(disk)).close()
 }

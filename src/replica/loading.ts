@@ -31,6 +31,8 @@ import { Members } from './membership/members.ts'
 import { checkPeerList } from './membership/peer-list.ts'
 import { maxBufferBytesFor } from '../config/memory.ts'
 import { bufferBytes } from '../config/memory-buffers.ts'
+import { verifySnapshot } from '../storage/snapshot/builder.ts'
+import { warnOfLoss } from './state/log-repair.ts'
 
 /** The verified contents of a data directory, from which a replica is built. */
 export interface LoadedReplica {
@@ -108,6 +110,10 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     const recovered = await directory.logStore.open({
       tailBytes: config.logTailBytes,
       anchorIndex: machine.applied.index,
+      checkpoint: {
+        position: machine.applied,
+        verifyState: () => verifyValues(directory, machine, progress),
+      },
       trimStepBytes: Math.max(1, Math.min(TRIM_STEP_BYTES, config.logKeepBytes / 16)),
       progress: (read, total) => progress('reading the log', read, total),
     })
@@ -117,6 +123,11 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     const initial = initialConfiguration(directory.identity, listed)
     const current = configurations.at(-1)?.configuration ?? initial
     checkPeerList(listed, directory, membersOf(current))
+    if (recovered.lost !== undefined) {
+      await directory.logStore.append([])
+      directory.logStore.writeMark()
+      warnOfLoss(logger, recovered.lost)
+    }
     return {
       members: new Members(config.id, current, joined === undefined ? config.peers : addressesIn(joined)),
       initial,
@@ -150,6 +161,27 @@ async function loadState(
   if (rows !== undefined) await store.removeSummaries?.()
   if (isVerified) await directory.crashes?.reset()
   return { machine, loadedFrom: rows === undefined ? 'rows' : 'stale summaries' }
+}
+
+/** Verifies what the start of a large store has left to the scrubber. */
+async function verifyValues(
+  directory: DataDirectory,
+  machine: StateMachine,
+  progress: ReportProgress,
+): Promise<void> {
+  if (directory.isVerified) return
+  const { path, stateStore } = directory
+  const total = 2 * (await directory.usage()).stateBytes
+  let done = 0
+  const pace = async (bytes: number): Promise<void> =>
+    progress('verifying the values', (done += bytes), total)
+  await stateStore.verifyFiles?.(pace)
+  const snapshot = (await stateStore.snapshot(machine.liveRows()))!
+  try {
+    await verifySnapshot(snapshot, path, pace)
+  } finally {
+    await snapshot.close()
+  }
 }
 
 async function* withProgress(store: StateStore, rows: StoredRows, progress: ReportProgress): StoredRows {

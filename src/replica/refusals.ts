@@ -68,7 +68,11 @@ export function upgradeRequired(): ErrorDetail {
  * @param nodes each node's free space, in bytes
  */
 export function lowSpace(nodes: readonly (readonly [NodeId, number])[], minFreeBytes: number): ErrorDetail {
-  const freeSpace = nodes.map(([id, bytes]) => `${id} has ${formatMebibytes(bytes)} left`).join(', ')
+  const freeSpace = nodes
+    .map(
+      ([id, bytes]) => `${id} has ${formatMebibytes(bytes)} left${bytes > 1 ? '' : ' or is out of inodes'}`,
+    )
+    .join(', ')
   const message =
     `low on disk space: ${freeSpace}, below --min-free-bytes (${formatMebibytes(minFreeBytes)}). ` +
     'Writes are refused until space is freed; reads and deletes still work'

@@ -40,6 +40,7 @@ export class BackgroundTasks {
         directory,
         clock,
         logger,
+        verifyLog: (pace) => replica.verifyLog(pace),
         snapshot: () => replica.lastCheckpoint(),
         failed: (error) => replica.fail(error),
       },

@@ -79,7 +79,7 @@ export interface DataDirectory {
   /** The open store of the current state. `replaceState` swaps it. */
   readonly stateStore: StateStore
   /** Returns an unused name for a state that is built alongside the current one. */
-  newStateName(): string
+  newStateName(): Promise<string>
   /**
    * Switches to another state, which the log must already record as current. Opens it, waits for `adopt` to switch
    * over, then closes and removes the old state.
@@ -107,11 +107,8 @@ export interface DataDirectory {
   space(): Promise<DiskSpace>
   /** Returns the size of the log and state files. Rejects with DiskError if they cannot be read. */
   usage(): Promise<DirectoryUsage>
-  /**
-   * Verifies the log's files at a throttled rate. Rejects with DamagedDataError or DiskError. Absent if the log has
-   * no files.
-   */
-  verifyLogFiles?(pace: (bytes: number) => Promise<void>): Promise<void>
+  /** Verifies the small files without which a node does not start. Rejects like a start. Absent if there are no files. */
+  verifySmallFiles?(): Promise<void>
   close(): Promise<void>
 }
 
@@ -213,8 +210,8 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
       tokenKey,
       retire: (reason) => writeVerdict(disk, reason),
       space: () => disk.space(),
-      usage: async () => ({ logBytes: await segments.diskBytes(), stateBytes: await stateBytesOf(disk) }),
-      verifyLogFiles: (pace) => segments.verifyFiles(pace),
+      usage: async () => ({ logBytes: await segments.diskBytes(), stateBytes: await states.diskBytes() }),
+      verifySmallFiles: () => verifySmallFiles(disk, options),
       async close() {
         // The lock must outlast it. Its caller handles a failure.
         await conversion?.catch(() => {})
@@ -229,10 +226,13 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
   }
 }
 
-async function stateBytesOf(disk: Disk): Promise<number> {
-  const states = (await disk.list()).filter((name) => name.startsWith(STATE_PREFIX))
-  const sizes = await Promise.all(states.map((name) => disk.databaseBytes(name)))
-  return sizes.reduce((sum, size) => sum + size, 0)
+async function verifySmallFiles(disk: Disk, expected: ExpectedIdentity): Promise<void> {
+  if ((await readIdentity(disk, expected)) === undefined)
+    throw damaged(`The identity in ${disk.path} is missing`)
+  if ((await Mark.read(disk)) === undefined)
+    throw damaged(`The mark in ${disk.path} is missing, or corrupt in both slots`)
+  await PeersFile.open(disk)
+  await StartsFile.open(disk, randomIncarnation)
 }
 
 /** A directory without an identity must be new, or left over from an interrupted first start. */

@@ -20,9 +20,12 @@ export function writeFailure(error: unknown, context: string): StopError {
   if (error instanceof StopError) return error
   const failure = failureOf(error)
   if (isDiskFull(failure)) {
-    return new DiskFullError(`${context}: no space left on device. Free up some space, then try again.`, {
-      cause: error,
-    })
+    return new DiskFullError(
+      `${context}: no space left on device. Free up some space or inodes, then try again.`,
+      {
+        cause: error,
+      },
+    )
   }
   return new DiskError(`${context}: ${failure.message}`, { cause: error })
 }
@@ -54,8 +57,10 @@ export function readFailure(error: unknown, context: string): StopError {
  * Converts a failure to open a database into WrongDirectoryError if another process has it open, DamagedDataError if
  * its files are corrupt or missing, DiskFullError if the disk is full (LevelDB writes on open), and DiskError
  * otherwise.
+ *
+ * @param isNew true if the database was being created, so that it has nothing to lose
  */
-export function openFailure(error: unknown, location: string): StopError {
+export function openFailure(error: unknown, location: string, isNew = false): StopError {
   if (error instanceof StopError) return error
   const failure = failureOf(error)
   if (failure.code === 'LEVEL_LOCKED') {
@@ -66,22 +71,40 @@ export function openFailure(error: unknown, location: string): StopError {
     )
   }
   const context = `${location} cannot be opened`
-  if (isDiskFull(failure)) return writeFailure(error, context)
+  if (isNew || isDiskFull(failure)) return writeFailure(error, context)
   return readFailure(error, context)
 }
 
+const DAMAGE_ADVICE =
+  '. The node will not serve damaged data. Run `balsa recover --data DIR` for a diagnosis and repair options; ' +
+  'keep the directory for inspection until then.'
+
 /** Creates a DamagedDataError that describes the damage and what to do about it. */
 export function damaged(description: string, cause?: unknown): DamagedDataError {
-  return new DamagedDataError(
-    `${description}. The node will not serve damaged data. ` +
-      'Run `balsa recover --data DIR` for a diagnosis and repair options; ' +
-      'keep the directory for inspection until then.',
-    { cause },
-  )
+  return new DamagedDataError(`${description}${DAMAGE_ADVICE}`, { cause })
+}
+
+/** Returns the description in an error from `damaged`, for damage that does not stop the node. */
+export function findingOf({ message }: DamagedDataError): string {
+  return message.replace(DAMAGE_ADVICE, '')
+}
+
+/** Resolves to the error if that is damage. Rejects with any other, such as an I/O or permission error. */
+export async function orDamage<T>(work: T | Promise<T>): Promise<T | DamagedDataError> {
+  try {
+    return await work
+  } catch (error) {
+    if (error instanceof DamagedDataError) return error
+    throw error
+  }
 }
 
 function isDiskFull(failure: Failure): boolean {
-  return failure.code === 'ENOSPC' || failure.code === 'EDQUOT' || /no space left/i.test(failure.message)
+  return (
+    failure.code === 'ENOSPC' ||
+    failure.code === 'EDQUOT' ||
+    /no space left|quota exceeded/i.test(failure.message)
+  )
 }
 
 function isCorruption(failure: Failure): boolean {

@@ -10,6 +10,9 @@ interface FileSystemStats {
   readonly frsize?: number
   readonly blocks: number
   readonly bavail: number
+  /** The total and the free number of inodes. */
+  readonly files?: number
+  readonly ffree?: number
 }
 
 /** Blocks are rarely smaller. */
@@ -38,6 +41,8 @@ export class SpaceProbe {
   readonly #path: string
   readonly #deps: SpaceProbeDeps
   #blockBytes: Promise<number> | undefined
+  /** Some file systems without a limit always report no free inodes. */
+  #countsInodes = false
 
   constructor(path: string, deps = SYSTEM_DEPS) {
     this.#path = path
@@ -46,11 +51,14 @@ export class SpaceProbe {
 
   /** Rejects with the underlying system error. */
   async space(): Promise<DiskSpace> {
-    const { bsize, frsize, blocks, bavail } = await this.#deps.statfs(this.#path)
+    const { bsize, frsize, blocks, bavail, files = 0, ffree = 0 } = await this.#deps.statfs(this.#path)
     const blockBytes = frsize ?? (await (this.#blockBytes ??= this.#detectBlockBytes(bsize)))
     // Some network file systems report sizes that a number cannot represent exactly.
     const bytes = (count: number): number => Math.min(count * blockBytes, Number.MAX_SAFE_INTEGER)
-    return { freeBytes: bytes(bavail), totalBytes: bytes(blocks) }
+    const space = { freeBytes: bytes(bavail), totalBytes: bytes(blocks) }
+    this.#countsInodes ||= ffree > 0
+    const hasLimit = this.#countsInodes && ffree <= files && files <= Number.MAX_SAFE_INTEGER
+    return hasLimit ? { ...space, freeInodes: ffree } : space
   }
 
   /**

@@ -14,19 +14,16 @@ export interface Disk {
    * Returns all records of a small, closed database, in order. Unlike opening it, this writes nothing. Rejects like
    * `verifyDatabase`, also if the database is missing.
    */
-  readDatabase(name: string): Promise<Row[]>
+  readDatabase(name: string, options?: ReadOptions): Promise<Row[]>
   /**
    * Verifies every file of a database, which may be open. Rejects with DamagedDataError, naming the file, or
    * DiskError. Absent if the disk has no files.
-   *
-   * @param options.pace called with the number of bytes about to be read; resolves when they may be read
    */
-  verifyDatabase?(
-    name: string,
-    options: { readonly pace: (bytes: number) => Promise<void> },
-  ): Promise<unknown>
+  verifyDatabase?(name: string, options: { readonly pace: Pace }): Promise<unknown>
   /** Lists the databases and files in the directory. */
   list(): Promise<string[]>
+  /** Looks at the files behind a name, without reading them. Rejects with DiskError. */
+  kindOf(name: string): Promise<DatabaseKind>
   /** Reads an entire file. Returns undefined if it does not exist. */
   readFile(name: string): Promise<Uint8Array | undefined>
   /**
@@ -47,10 +44,40 @@ export interface Disk {
   syncNames(name: string): Promise<void>
   /** Removes a database and all its files. After a crash, any of them may still be there. */
   removeDatabase(name: string): Promise<void>
+  /**
+   * Renames a database to keep it for inspection. Returns its new name, or undefined if it does not exist. Rejects
+   * with DiskError or DiskFullError.
+   */
+  setAside(name: string): Promise<string | undefined>
   /** Returns the file system's free space. Rejects with DiskError if it cannot be determined. */
   space(): Promise<DiskSpace>
   /** The total size of a database's files in bytes; 0 if it does not exist. */
   databaseBytes(name: string): Promise<number>
+}
+
+/**
+ * - `used`: a database's files, some of which have records.
+ * - `empty`: a database without records.
+ * - `remains`: part of a database's files, without records.
+ * - `foreign`: anything else, such as a plain file, a link, or a directory with other files.
+ */
+export type DatabaseKind = 'absent' | 'used' | 'empty' | 'remains' | 'foreign'
+
+export interface ReadOptions {
+  /** Returns only this record, so the database may be large. */
+  readonly key?: Uint8Array
+  readonly pace?: Pace
+}
+
+/** Called with the number of bytes about to be read. Resolves when they may be read. */
+export type Pace = (bytes: number) => Promise<void>
+
+/** Returns an unused name for a database that is kept for inspection. */
+export function asideName(name: string, names: readonly string[]): string {
+  for (let number = 1; ; number++) {
+    const aside = `damaged-${number}-${name}`
+    if (!names.includes(aside)) return aside
+  }
 }
 
 export type Row = [key: Uint8Array, value: Uint8Array]
@@ -59,6 +86,8 @@ export type Row = [key: Uint8Array, value: Uint8Array]
 export interface DiskSpace {
   readonly freeBytes: number
   readonly totalBytes: number
+  /** How many more files can be created. Absent if the file system has no such limit. */
+  readonly freeInodes?: number | undefined
 }
 
 export interface DatabaseOptions {

@@ -4,7 +4,7 @@ import { decodeChecked, encodeChecked } from './checked-file.ts'
 import { damaged } from './disk-failure.ts'
 import type { Disk } from './disk.ts'
 
-const STARTS_FILE = 'starts'
+export const STARTS_FILE = 'starts'
 
 /**
  * How many of its own starts a directory remembers. The first start that differs distinguishes a copy from its

@@ -33,6 +33,20 @@ describe('free disk space', () => {
     assert.deepEqual(await finder({}, () => Promise.resolve(Number.NaN)).space(), right)
   })
 
+  it('includes inodes only where the file system has a limit', async () => {
+    const inodesOf = async (files: number, ...samples: number[]) => {
+      const stats = { files, ffree: 0, frsize: 4096 }
+      const probe = finder(stats, () => assert.fail())
+      const found = []
+      for (stats.ffree of samples) found.push((await probe.space()).freeInodes)
+      return found
+    }
+    assert.deepEqual(await inodesOf(1000, 900, 0), [900, 0])
+    assert.deepEqual(await inodesOf(0, 0), [undefined], 'Btrfs and Windows')
+    assert.deepEqual(await inodesOf(1000, 0, 0), [undefined, undefined], 'counts only the used ones')
+    assert.deepEqual(await inodesOf(1000, 2 ** 64), [undefined], 'CephFS')
+  })
+
   it('matches what the system reports', async (t) => {
     const folder = temporaryDirectory()
     const { totalBytes, freeBytes } = await new SpaceProbe(folder).space()

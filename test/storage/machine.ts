@@ -1,5 +1,5 @@
 import type { DiskBehavior } from '../../campaigns/sim/engine/io.ts'
-import type { DiskWithCopy } from '../../src/storage/recovery/copy.ts'
+import type { DiskWithCopy } from '../../src/storage/recovery/contents.ts'
 import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import { SimulatedDisk, healthyDisk } from '../../campaigns/sim/engine/disk.ts'
 import { Events } from '../../campaigns/sim/engine/events.ts'

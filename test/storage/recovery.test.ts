@@ -13,13 +13,8 @@ import type { RecoveredLog } from '../../src/storage/log/log-store.ts'
 import { positionOf } from '../../src/storage/log/merge-writes.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { copyDirectory } from '../../src/storage/recovery/copy.ts'
-import { examine } from '../../src/storage/recovery/examination.ts'
-import {
-  rebuildFromLog,
-  rebuildFromPeer,
-  type PeerState,
-  type IntactLog,
-} from '../../src/storage/recovery/rebuild.ts'
+import { examine, type IntactLog } from '../../src/storage/recovery/examination.ts'
+import { rebuildFromLog, rebuildFromPeer, type PeerState } from '../../src/storage/recovery/rebuild.ts'
 import { SnapshotError } from '../../src/storage/snapshot/snapshot.ts'
 import { contentOf, load, replay, type Content } from '../../campaigns/damage/content.ts'
 import { append, makeImage } from '../../campaigns/damage/images.ts'

@@ -20,7 +20,8 @@ import type { Disk } from '../../src/storage/disk.ts'
 import { LevelLogStore } from '../../src/storage/log/level-log-store.ts'
 import { Mark } from '../../src/storage/log/mark.ts'
 import { positionOf } from '../../src/storage/log/merge-writes.ts'
-import { segmentsIn } from '../../src/storage/log/segment-files.ts'
+import { ENTRY_KEYS, indexKey, STATE_KEY } from '../../src/storage/log/log-records.ts'
+import { LOG_OPTIONS, segmentsIn } from '../../src/storage/log/segment-files.ts'
 import { Segments } from '../../src/storage/log/segments.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { commands, endOf, write } from '../support/entries.ts'
@@ -210,6 +211,28 @@ describe('a log in segments', () => {
     assert.deepEqual(await disk.readDatabase('log'), [])
   })
 
+  it('leaves no trimmed value in the files of the first database, even if 0.6.0 did', async () => {
+    const disk = await NodeDisk.open(temporaryDirectory())
+    const first = join(disk.path, 'log')
+    const bytesLeft = () =>
+      readdirSync(first)
+        .filter((name) => /\.(ldb|log)$/.test(name))
+        .reduce((sum, name) => sum + (statSync(join(first, name), { throwIfNoEntry: false })?.size ?? 0), 0)
+    const log = await openLog(disk, { isNew: true })
+    await trimAll(log.store, endOf(await fillUpTo(log, 2)))
+    await until('empty files', () => bytesLeft() === 0)
+    await log.store.close()
+
+    const database = await disk.openDatabase('log', { ...LOG_OPTIONS, createIfMissing: false })
+    await database.batch().put(indexKey(1), Buffer.from('secret')).del(indexKey(1)).write({ sync: true })
+    await database.compactRange(STATE_KEY, ENTRY_KEYS.lt)
+    await database.close()
+    assert.ok(bytesLeft() > 0)
+    const { store } = await openLog(disk)
+    await until('empty files after a start', () => bytesLeft() === 0)
+    await store.close()
+  })
+
   it('removes trimmed segments that have more records than one batch trims', async () => {
     const disk = new MemoryDisk()
     const log = await openLog(disk, { isNew: true })
@@ -331,9 +354,13 @@ describe('the files of a log in segments', async () => {
     await trimAll(store, found.last)
     await store.close()
     const names = readdirSync(directory)
-    for (const name of ['log-2', `log-${Math.max(...segmentsIn(names)) + 1}`]) {
+    const leftovers = {
+      'log-2': '000003.log',
+      [`log-${Math.max(...segmentsIn(names)) + 1}`]: 'MANIFEST-000001',
+    }
+    for (const [name, file] of Object.entries(leftovers)) {
       mkdirSync(join(directory, name))
-      writeFileSync(join(directory, name, '000003.log'), 'not a batch')
+      writeFileSync(join(directory, name, file), 'torn')
     }
     await (await openLog(disk)).store.close()
     assert.deepEqual(readdirSync(directory), names)

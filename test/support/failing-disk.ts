@@ -1,7 +1,9 @@
 import type {
   Database,
   DatabaseBatch,
+  DatabaseKind,
   DatabaseOptions,
+  ReadOptions,
   Disk,
   DiskSpace,
   Row,
@@ -40,8 +42,16 @@ export class FailingDisk implements Disk {
     }
   }
 
-  readDatabase(name: string): Promise<Row[]> {
-    return this.#disk.readDatabase(name)
+  readDatabase(name: string, options?: ReadOptions): Promise<Row[]> {
+    return this.#disk.readDatabase(name, options)
+  }
+
+  kindOf(name: string): Promise<DatabaseKind> {
+    return this.#disk.kindOf(name)
+  }
+
+  setAside(name: string): Promise<string | undefined> {
+    return this.#change(() => this.#disk.setAside(name))
   }
 
   list(): Promise<string[]> {

@@ -1,16 +1,19 @@
 import { DiskError, WrongDirectoryError } from '../../src/common/errors.ts'
 import { damaged } from '../../src/storage/disk-failure.ts'
-import type {
-  Database,
-  DatabaseBatch,
-  DatabaseIterator,
-  DatabaseOptions,
-  DatabaseRange,
-  DatabaseSnapshot,
-  Disk,
-  DiskSpace,
-  Row,
-  SlotFile,
+import {
+  asideName,
+  type Database,
+  type DatabaseBatch,
+  type DatabaseIterator,
+  type DatabaseKind,
+  type DatabaseOptions,
+  type DatabaseRange,
+  type DatabaseSnapshot,
+  type Disk,
+  type DiskSpace,
+  type ReadOptions,
+  type Row,
+  type SlotFile,
 } from '../../src/storage/disk.ts'
 
 /**
@@ -40,10 +43,24 @@ export class MemoryDisk implements Disk {
     return new MemoryDatabase(rows, this.#life, () => this.#locks.delete(name))
   }
 
-  async readDatabase(name: string): Promise<Row[]> {
+  async readDatabase(name: string, { key }: ReadOptions = {}): Promise<Row[]> {
     const rows = this.#databases.get(name)
     if (rows === undefined) throw damaged(`${this.path}/${name} is missing`)
-    return iteratorOver(rows, {}).nextv(Infinity)
+    return iteratorOver(rows, key ? { gte: key, lte: key } : {}).nextv(Infinity)
+  }
+
+  async kindOf(name: string): Promise<DatabaseKind> {
+    const rows = this.#databases.get(name)
+    if (rows === undefined) return this.#files.has(name) ? 'foreign' : 'absent'
+    return rows.values.size > 0 ? 'used' : 'empty'
+  }
+
+  async setAside(name: string): Promise<string | undefined> {
+    const aside = asideName(name, await this.list())
+    const map = [this.#databases, this.#files].find((each) => each.has(name)) as
+      Map<string, unknown> | undefined
+    map?.set(aside, map.get(name)).delete(name)
+    return map && aside
   }
 
   async list(): Promise<string[]> {

@@ -20,8 +20,8 @@ export const SEGMENTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/log/segments.ts',
-        find: 'await writeCatalog(this.#disk, { logId: this.#logId, newest: number })',
-        replace: 'void writeCatalog(this.#disk, { logId: this.#logId, newest: number }).catch(() => {})',
+        find: 'await this.#writeCatalog(number)',
+        replace: 'void this.#writeCatalog(number).catch(() => {})',
       },
     ],
     caughtBy: tests('storage/segments'),
@@ -89,12 +89,12 @@ export const SEGMENTS: readonly Mutant[] = [
   },
   {
     name: 'unfinished-spare-reused',
-    mistake: 'What a crash has left of a new segment is opened as the next one',
+    mistake: 'What a crash has left of a new segment is never removed',
     edits: [
       {
         file: 'src/storage/log/segments.ts',
-        find: 'if (found.includes(newest + 1))',
-        replace: 'if (found.includes(-1))',
+        find: 'if (number > newest && ',
+        replace: 'if (number < 0 && ',
       },
     ],
     caughtBy: tests('storage/segments'),
@@ -122,5 +122,66 @@ export const SEGMENTS: readonly Mutant[] = [
       },
     ],
     caughtBy: tests('replica/state/segment-switch'),
+  },
+  {
+    name: 'lost-segment-with-later-entry',
+    mistake: 'A lost segment is dropped although it has an entry after the checkpoint',
+    edits: [
+      {
+        file: 'src/storage/log/level-log-store.ts',
+        find: 'const boundary = checkpoint.position\n',
+        replace:
+          'const boundary = { ...checkpoint.position, index: state.lastIndex, checksum: state.lastChecksum }\n',
+      },
+    ],
+    caughtBy: tests('evidence/data-directory.slow'),
+  },
+  {
+    name: 'lost-segment-without-verified-state',
+    mistake: 'The log is trimmed past a lost segment before the state is verified',
+    edits: [
+      {
+        file: 'src/storage/log/level-log-store.ts',
+        find: '    await checkpoint.verifyState()\n',
+        replace: '',
+      },
+    ],
+    caughtBy: tests('evidence/data-directory.slow'),
+  },
+  {
+    name: 'lost-active-segment-taken-for-spare',
+    mistake: 'A lost segment counts as the spare whatever the record of starts says',
+    edits: [
+      {
+        file: 'src/storage/log/segment-evidence.ts',
+        find: 'logBatch <= lastBatch',
+        replace: 'logBatch >= 0',
+      },
+    ],
+    caughtBy: tests('evidence/data-directory.slow'),
+  },
+  {
+    name: 'spare-used-without-its-file',
+    mistake: 'A spare whose write-ahead file was deleted becomes the active segment',
+    edits: [
+      {
+        file: 'src/storage/log/segments.ts',
+        find: "(await this.#disk.kindOf(name)) === 'empty')",
+        replace: "name !== '')",
+      },
+    ],
+    caughtBy: tests('evidence/data-directory.slow'),
+  },
+  {
+    name: 'state-removed-by-name',
+    mistake: 'Whatever is called like a state is removed at startup',
+    edits: [
+      {
+        file: 'src/storage/state/state-directories.ts',
+        find: "(await disk.kindOf(name)) !== 'foreign'",
+        replace: "name !== ''",
+      },
+    ],
+    caughtBy: tests('evidence/data-directory.slow'),
   },
 ]

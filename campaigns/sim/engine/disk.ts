@@ -1,7 +1,16 @@
 import { WrongDirectoryError } from '../../../src/common/errors.ts'
 import { damaged, openFailure, writeFailure } from '../../../src/storage/disk-failure.ts'
-import type { Database, DatabaseOptions, DiskSpace, Row, SlotFile } from '../../../src/storage/disk.ts'
-import type { DiskWithCopy } from '../../../src/storage/recovery/copy.ts'
+import {
+  asideName,
+  type Database,
+  type DatabaseKind,
+  type DatabaseOptions,
+  type DiskSpace,
+  type ReadOptions,
+  type Row,
+  type SlotFile,
+} from '../../../src/storage/disk.ts'
+import type { DiskWithCopy } from '../../../src/storage/recovery/contents.ts'
 import { type DiskBehavior, type DiskWatcher, Io, noSpace } from './io.ts'
 import { Queue } from './queue.ts'
 import type { Rng } from './rng.ts'
@@ -92,6 +101,16 @@ export class SimulatedDisk {
     for (const file of this.#slotFiles.values()) file.losePower(this.rng)
   }
 
+  get databaseNames(): string[] {
+    return [...this.#databases.present.keys()]
+  }
+
+  /** Something else deletes a database, or some of its files. A process that has it open does not notice. */
+  lose(name: string, isPartly: boolean): void {
+    if (isPartly) this.#databases.present.get(name)!.isPartial = true
+    else this.#databases.remove(name, true)
+  }
+
   /** The current rows of a database. */
   rows(database: string): Rows {
     return this.#databases.present.get(database)!.rows
@@ -164,12 +183,37 @@ class Mount implements DiskWithCopy {
     return new SimulatedDatabase(name, files, this.#io, () => this.#locks.delete(name))
   }
 
-  async readDatabase(name: string): Promise<Row[]> {
+  async readDatabase(name: string, { key: only }: ReadOptions = {}): Promise<Row[]> {
     await this.#io.wait(0.2, await this.databaseBytes(name))
     const { rows } = this.#find(name, false)!
     return rows
       .between(undefined, undefined)
+      .filter((key) => only === undefined || key === Buffer.from(only).toString('latin1'))
       .map((key) => [Buffer.from(key, 'latin1'), Buffer.from(rows.get(key)!)])
+  }
+
+  async kindOf(name: string): Promise<DatabaseKind> {
+    await this.#io.wait(0.05)
+    const files = this.#databases.present.get(name)
+    if (files === undefined) return (await this.list()).includes(name) ? 'foreign' : 'absent'
+    return files.rows.bytes > 0 ? 'used' : files.isPartial ? 'remains' : 'empty'
+  }
+
+  async setAside(name: string): Promise<string | undefined> {
+    const names = await this.list()
+    if (!names.includes(name)) return undefined
+    const aside = asideName(name, names)
+    await this.#io.write(this.#disk.behavior.syncMs, `${this.path}/${name} cannot be renamed`, {
+      sync: true,
+      done: () => {
+        const files = this.#databases.present.get(name)
+        if (files !== undefined) this.#databases.add(aside, files, true)
+        this.#databases.remove(name, true)
+        for (const plain of [this.#files, this.#slotFiles]) plain.delete(name)
+      },
+      what: () => `sets ${name} aside`,
+    })
+    return aside
   }
 
   #find(name: string, mayBeMissing: boolean): DatabaseFiles | undefined {

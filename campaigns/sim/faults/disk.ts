@@ -1,4 +1,5 @@
 import type { Undo, Fault } from './fault.ts'
+import { LOST_SEGMENTS } from './lost-segments.ts'
 
 function failing(name: string, failNext: 'write' | 'sync'): Fault {
   return {
@@ -48,4 +49,5 @@ export const DISK_FAULTS: readonly Fault[] = [
   failing('sync-error', 'sync'),
   slow,
   full,
+  LOST_SEGMENTS,
 ]

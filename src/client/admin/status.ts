@@ -130,6 +130,8 @@ export interface NodeDisk {
   readonly checkpointAgeMs: number
   /** A breakdown of the space used by keys and their history. Null if the node predates this field. */
   readonly stateSpace: NodeStateSpace | null
+  /** How many more files the file system can hold. Absent if it has no limit, or the node predates this field. */
+  readonly freeInodes?: number | undefined
 }
 
 /** A breakdown of `NodeDisk.stateBytes`, in bytes. */

@@ -20,6 +20,9 @@ const MEMORY_CHECK_MS = 100
 /** Writes resume once free space reaches this multiple of the limit. This keeps a disk near the limit from flapping. */
 const RESUME_FACTOR = 1.25
 
+/** Enough for the next segment, and for the tables that a checkpoint and a step of reclaiming write. */
+const MIN_FREE_INODES = 64
+
 export interface SpaceGuardDeps {
   readonly disk: { space(): Promise<DiskSpace> }
   readonly clock: Clock
@@ -155,29 +158,35 @@ export class SpaceGuard {
   /** Returns the free space in bytes, or Infinity if it is unknown. */
   async #check(): Promise<number> {
     const { disk, logger } = this.#deps
-    let freeBytes = Infinity
+    let [freeBytes, freeInodes] = [Infinity, Infinity]
     try {
       const space = await disk.space()
-      ;({ freeBytes } = space)
+      ;({ freeBytes, freeInodes = Infinity } = space)
       this.diskBytes = space.totalBytes
       this.#failed = false
     } catch (error) {
       if (!this.#failed) logger.warn({ err: error }, 'cannot read the free disk space')
       this.#failed = true
     }
-    if (!this.#stopped) this.#update(freeBytes)
+    if (!this.#stopped) this.#update(freeBytes, freeInodes)
     return freeBytes
   }
 
-  #update(freeBytes: number): void {
+  #update(freeBytes: number, freeInodes: number): void {
     const { logger } = this.#deps
     const minFreeBytes = this.#minFreeBytes
     const wasLow = this.lowSpaceBytes !== undefined
-    const low = freeBytes < (wasLow ? minFreeBytes * RESUME_FACTOR : minFreeBytes)
-    this.lowSpaceBytes = low ? Math.max(1, freeBytes) : undefined
+    const factor = wasLow ? RESUME_FACTOR : 1
+    const lacksInodes = minFreeBytes > 0 && freeInodes < MIN_FREE_INODES * factor
+    const low = lacksInodes || freeBytes < minFreeBytes * factor
+    // Without inodes, none of the free bytes can be used.
+    this.lowSpaceBytes = low ? Math.max(1, lacksInodes ? 0 : freeBytes) : undefined
     this.#updateAlerts()
     if (low === wasLow) return
-    if (low) logger.warn({ freeBytes, minFreeBytes }, 'low on disk space: only reads and deletes are allowed')
+    if (lacksInodes)
+      logger.warn({ freeInodes }, 'low on disk space (inodes): only reads and deletes are allowed')
+    else if (low)
+      logger.warn({ freeBytes, minFreeBytes }, 'low on disk space: only reads and deletes are allowed')
     else logger.info({ freeBytes, minFreeBytes }, 'disk space recovered: writes are allowed again')
   }
 }

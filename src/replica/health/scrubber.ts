@@ -4,6 +4,7 @@ import { StopError } from '../../common/errors.ts'
 import type { DataDirectory } from '../../storage/data-directory.ts'
 import type { StateSnapshot } from '../../storage/snapshot/snapshot.ts'
 import { verifySnapshot } from '../../storage/snapshot/builder.ts'
+import type { Pace } from '../../storage/disk.ts'
 
 export interface ScrubSettings {
   /** The delay between the end of one pass and the start of the next, in milliseconds. */
@@ -14,6 +15,7 @@ export interface ScrubSettings {
 
 export interface ScrubberDeps {
   readonly directory: DataDirectory
+  readonly verifyLog: (pace: Pace) => Promise<void>
   /** Returns a view of the last checkpoint, or undefined if there is none yet. */
   readonly snapshot: () => Promise<StateSnapshot | undefined>
   readonly clock: Clock
@@ -35,9 +37,9 @@ const TURN_BYTES = 256 * 1024
 class InterruptedError extends Error {}
 
 /**
- * Slowly rereads everything on disk while the node runs. It verifies the file checksums of both databases, every
- * state record, and the hash of all records. This finds damage to rarely read data while other nodes still have good
- * copies.
+ * Slowly rereads everything on disk while the node runs. It verifies whatever a start does: the files, the chain of log
+ * entries, every state record, and the hash of all records. This finds damage to rarely read data while other nodes
+ * still have good copies.
  */
 export class Scrubber {
   readonly #deps: ScrubberDeps
@@ -113,7 +115,8 @@ export class Scrubber {
       bytes += bytesRead
       await this.#pace(bytesRead)
     }
-    await directory.verifyLogFiles?.(pace)
+    await this.#deps.verifyLog(pace)
+    await directory.verifySmallFiles?.()
     try {
       await stateStore.verifyFiles?.(pace)
       const snapshot = await this.#deps.snapshot()

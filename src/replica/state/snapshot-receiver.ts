@@ -82,7 +82,7 @@ export class ReplicaSnapshotReceiver implements SnapshotReceiver {
     }
     await this.#discard()
     try {
-      const directory = deps.directory.newStateName()
+      const directory = await deps.directory.newStateName()
       const builder = await deps.directory.buildState(directory, offer.meta)
       const { position } = builder.meta
       const isOld = position.index <= deps.raft.view().commitIndex

@@ -118,6 +118,7 @@ export function wireDriver(
       guard,
       leaderLookup,
       log,
+      logRepair: parts.logRepair,
       logWrites,
       notes,
       raft,

@@ -43,6 +43,7 @@ import type { ErrorHandler } from '../../common/error-handler.ts'
 import type { Driver } from '../driver.ts'
 import type { Watches } from '../../watch/watches.ts'
 import { SpeedMonitor } from '../speed/speed-monitor.ts'
+import { LogRepair } from '../state/log-repair.ts'
 
 export interface ReplicaDeps {
   readonly transport: Transport
@@ -95,6 +96,7 @@ interface GuardParts {
 interface DrivenParts {
   readonly detailsGuard: DetailsGuard
   readonly driver: Driver
+  readonly logRepair: LogRepair
   readonly store: Store
   readonly watches: Watches
   readonly applied: AppliedLog
@@ -252,6 +254,7 @@ function drivenParts(
     firstId: seed * 2 ** 20,
   })
   const compaction = new CompactionSchedule(state, clock, historyLimit, config)
+  const logRepair: LogRepair = new LogRepair({ checkpointer, clock, directory, logger, driver: () => driver })
   const { detailsGuard, driver, watches } = wireDriver(
     {
       clock,
@@ -272,6 +275,7 @@ function drivenParts(
       checkpointer,
       compaction,
       snapshotSender,
+      logRepair,
       log: directory.logStore,
       lifecycle: notes,
       leaderLookup: clientAddressOf,
@@ -301,6 +305,7 @@ function drivenParts(
     compaction,
     detailsGuard,
     driver,
+    logRepair,
     snapshotReceiver,
     snapshotSender,
     store,

@@ -1,4 +1,4 @@
-import type { Row } from '../disk.ts'
+import type { ReadOptions, Row } from '../disk.ts'
 import { verifyDatabase } from './verify.ts'
 
 interface Version {
@@ -11,11 +11,13 @@ interface Version {
  * Returns the records of a closed database, in order, as a by-product of verifying its files. LevelDB has no read-only
  * mode: to open a database, it rewrites the write-ahead file as a table, which takes several syncs and as much space.
  */
-export async function readDatabase(directory: string): Promise<Row[]> {
+export async function readDatabase(directory: string, { key: only, pace }: ReadOptions = {}): Promise<Row[]> {
   // By the key as Latin-1, which sorts like the bytes.
   const newest = new Map<string, Version>()
   await verifyDatabase(directory, {
+    ...(pace && { pace }),
     onChange(key, value, sequence) {
+      if (only !== undefined && !key.equals(only)) return
       const text = key.toString('latin1')
       if (sequence > (newest.get(text)?.sequence ?? -1)) newest.set(text, { key, value, sequence })
     },

@@ -1,5 +1,6 @@
 import { stat } from 'node:fs/promises'
 import * as path from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import {
   CorruptFileError,
   corruptionError,
@@ -38,6 +39,9 @@ const BATCH_HEADER_BYTES = 12
 
 /** At full speed, some tables are read while the checksums of another are computed. */
 const CONCURRENT_TABLES = 4
+
+/** A write-ahead file may have tens of thousands of batches. This many take about a millisecond to report. */
+const TURN_BATCHES = 500
 
 /** The maximum number of attempts to read files that are being modified concurrently. */
 const MAX_ATTEMPTS = 5
@@ -159,7 +163,8 @@ class DatabaseVerifier {
         const location = writeAheadPath(this.#directory, number)
         const log = await readRecordLog(location, onChange ? Infinity : BATCH_HEADER_BYTES, this.#pace)
         if (log.damage !== undefined) throw corruptionError(location, log.damage)
-        for (const record of log.records) {
+        for (const [i, record] of log.records.entries()) {
+          if (onChange !== undefined && i % TURN_BATCHES === TURN_BATCHES - 1) await nextTurn()
           if (torn !== undefined) throw torn
           if (record.length < BATCH_HEADER_BYTES)
             throw new CorruptFileError(`${location}: a batch is too short`)

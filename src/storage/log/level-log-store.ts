@@ -1,4 +1,4 @@
-import { BrokenInvariantError } from '../../common/errors.ts'
+import { BrokenInvariantError, DamagedDataError } from '../../common/errors.ts'
 import type { LogReset, Write } from '../../raft/boundary.ts'
 import {
   type HardState,
@@ -12,12 +12,14 @@ import { concatEntries, decodeEntries } from '../../wire/log/entry.ts'
 import type { HeldChanges } from '../../wire/exchange/fast-writes.ts'
 import type { LogState } from '../../wire/log/log-state.ts'
 import { pagesOf } from '../database-pages.ts'
-import { damaged } from '../disk-failure.ts'
-import type { DatabaseBatch } from '../disk.ts'
+import { damaged, orDamage } from '../disk-failure.ts'
+import type { DatabaseBatch, Row } from '../disk.ts'
 import type { Placement } from './extents.ts'
 import { countOf, readHeld, writeHeld } from './held-records.ts'
 import { readEntries, firstRows, keysBetween } from './log-reader.ts'
+import { LevelLogFiles } from './log-files.ts'
 import {
+  ENTRY_KEYS,
   HELD_KEYS,
   indexKey,
   indexOfKey,
@@ -26,8 +28,10 @@ import {
   recordsBackFrom,
   stateRecord,
 } from './log-records.ts'
-import { scanLog } from './log-recovery.ts'
+import { type LogScan, scanLog } from './log-recovery.ts'
 import type { LogStore, OpenLogOptions, RecoveredLog } from './log-store.ts'
+import { entriesOf, recordsOf } from './log-suffix.ts'
+import { findLostSegments } from './lost-segments.ts'
 import { describeMismatch, sameHardState, type Mark } from './mark.ts'
 import { assertChained, mergeWrites } from './merge-writes.ts'
 import type { Segments } from './segments.ts'
@@ -58,6 +62,7 @@ interface LogEnd {
  * implementation with its own recovery.
  */
 export class LevelLogStore implements LogStore {
+  readonly files: LevelLogFiles
   readonly #segments: Segments
   readonly #reclaimer: Reclaimer
   readonly #mark: Mark
@@ -86,6 +91,13 @@ export class LevelLogStore implements LogStore {
     this.#reclaimer = new Reclaimer(options.segments.active)
     this.#mark = options.mark
     this.#path = options.path
+    this.files = new LevelLogFiles({
+      segments: options.segments,
+      path: options.path,
+      state: () => this.#requireState(),
+      truncations: () => this.#truncations,
+      settled: () => this.#pendingAppend.catch(() => {}),
+    })
   }
 
   /**
@@ -123,11 +135,8 @@ export class LevelLogStore implements LogStore {
     }
     const mismatch = describeMismatch(state, this.#mark.newest)
     if (mismatch !== undefined) throw damaged(`The log in ${this.#path} is behind its mark: ${mismatch}`)
-    this.#trimPoints = new TrimPoints(options.trimStepBytes)
-    const found = await scanLog(this.#segments.entries, this.#path, state, {
-      ...options,
-      onRecord: (last, bytes) => this.#trimPoints.added(last, bytes),
-    })
+    const whole = await orDamage(this.#scan(pagesOf(this.#segments.entries, ENTRY_KEYS), state, options))
+    const found = whole instanceof DamagedDataError ? await this.#scanSuffix(whole, state, options) : whole
     this.#state = state
     this.#configurations = found.configurations.map(({ index }) => index)
     // The latest configuration entry may have been trimmed, but the state record still has its index.
@@ -137,7 +146,34 @@ export class LevelLogStore implements LogStore {
     const hardState = { currentTerm, votedFor, ...(abstainsMs > 0 && { abstainsMs }) }
     const held = await readHeld(this.#segments.active, this.#path, state.heldRecords)
     await this.#segments.verified()
+    if (found.lost !== undefined) this.files.trimLost(found.lost)
     return { ...found, hardState, stateDirectory, held }
+  }
+
+  #scan(pages: AsyncIterable<Row[]>, state: LogState, options: OpenLogOptions): Promise<LogScan> {
+    this.#trimPoints = new TrimPoints(options.trimStepBytes)
+    return scanLog(pages, this.#path, state, {
+      ...options,
+      onRecord: (last, bytes) => this.#trimPoints.added(last, bytes),
+    })
+  }
+
+  /** Scans the log as if it started after the checkpoint, if lost segments before that explain the damage. */
+  async #scanSuffix(damage: DamagedDataError, state: LogState, options: OpenLogOptions): Promise<LogScan> {
+    const { checkpoint } = options
+    if (checkpoint === undefined) throw damage
+    const boundary = checkpoint.position
+    const lost = await findLostSegments(this.#segments, this.#path, boundary, async () => {})
+    if (lost === undefined) throw damage
+    const pages = recordsOf(this.#segments.entries, this.#path, { after: boundary, upTo: state.lastIndex })
+    const found = await this.#scan(pages, { ...state, boundary, firstIndex: boundary.index + 1 }, options)
+    await checkpoint.verifyState()
+    return { ...found, lost }
+  }
+
+  /** Yields the entries after a checkpoint, for a stopped node. Unlike `read`, it needs none before. */
+  entriesAfter(after: LogPosition): AsyncIterable<LogEntry[]> {
+    return entriesOf(this.#segments.entries, this.#path, { after, upTo: this.#requireState().lastIndex })
   }
 
   async append(writes: readonly Write[], held?: HeldChanges): Promise<void> {
@@ -146,7 +182,7 @@ export class LevelLogStore implements LogStore {
     if (this.#failure !== undefined) throw this.#failure
     const { hardState, reset, entries } = mergeWrites(writes, state.boundary.index, state.lastIndex)
     const isEmpty = entries.length === 0 && hardState === undefined && reset === undefined
-    if (isEmpty && this.#trimBatch === undefined && held === undefined) return
+    if (isEmpty && !this.trimReady && held === undefined) return
     this.#appending = true
     const work =
       reset === undefined
@@ -221,7 +257,7 @@ export class LevelLogStore implements LogStore {
   }
 
   get trimReady(): boolean {
-    return this.#trimBatch !== undefined
+    return this.#trimBatch !== undefined || this.files.isTrimmingLost
   }
 
   async close(): Promise<void> {
@@ -265,9 +301,11 @@ export class LevelLogStore implements LogStore {
     held: HeldChanges | undefined,
   ): Promise<void> {
     const [first] = entries
-    const trimBatch = this.#trimBatch
-    const boundary = trimBatch?.boundary ?? state.boundary
     const truncates = first !== undefined && first.index <= state.lastIndex
+    // A truncation may rewrite the very record that has the checkpoint, so that trim waits for the next batch.
+    const lostUpTo = truncates ? undefined : this.files.lostUpTo
+    const trimBatch = lostUpTo === undefined ? this.#trimBatch : { keys: [], boundary: lostUpTo }
+    const boundary = trimBatch?.boundary ?? state.boundary
     const activeBatch = this.#segments.batch()
     const batch = activeBatch ?? (await this.#rotate(state))
     let end: LogEnd = { checksum: state.lastChecksum, from: state.lastIndex + 1 }
@@ -277,6 +315,8 @@ export class LevelLogStore implements LogStore {
     }
     if (first !== undefined) assertChained(first, end.checksum)
     for (const key of trimBatch?.keys ?? []) batch.del(key)
+    const splitUpTo =
+      lostUpTo && !this.#endsExtent(lostUpTo) ? await this.#keepSuffix(batch, lostUpTo) : undefined
     const configurations = this.#configurationsWith(entries)
     const last = entries[entries.length - 1]
     // Avoid spread syntax here: V8 takes a microsecond for each property that follows a spread.
@@ -295,7 +335,7 @@ export class LevelLogStore implements LogStore {
     }
     const heldBytes = held === undefined ? 0 : writeHeld(batch, held)
     const onlyAppends = activeBatch !== undefined && !truncates && trimBatch === undefined
-    const placement = onlyAppends ? undefined : { firstIndex: next.firstIndex, from: end.from }
+    const placement = onlyAppends ? undefined : { splitUpTo, firstIndex: next.firstIndex, from: end.from }
     const bytes = await this.#commit(batch, next, placement, entries, heldBytes)
     this.#configurations = configurations
     if (truncates) {
@@ -310,8 +350,13 @@ export class LevelLogStore implements LogStore {
     }
   }
 
+  #endsExtent({ index }: LogPosition): boolean {
+    return this.#segments.extents.some(({ firstIndex }) => firstIndex === index + 1)
+  }
+
   /** Records that the entries up to `upTo` have been trimmed. */
   #recordTrim(upTo: LogIndex): void {
+    if ((this.files.lostUpTo?.index ?? 0) <= upTo) this.files.lostUpTo = undefined
     const bytesBefore = this.#trimPoints.bytes
     this.#trimPoints.trimmed(upTo)
     if (this.#segments.isSingle) this.#reclaimer.trimmed(upTo, bytesBefore - this.#trimPoints.bytes)

@@ -7,11 +7,10 @@ import { decodeEntries, UnknownKindError } from '../../wire/log/entry.ts'
 import type { LogState } from '../../wire/log/log-state.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'
 import { damaged } from '../disk-failure.ts'
-import type { EntryRecords } from './log-reader.ts'
-import { ENTRY_KEYS, indexOfKey } from './log-records.ts'
+import type { Row } from '../disk.ts'
+import { indexOfKey } from './log-records.ts'
 import type { OpenLogOptions, RecoveredLog } from './log-store.ts'
 import { positionOf } from './merge-writes.ts'
-import { pagesOf } from '../database-pages.ts'
 
 /** One of the most recent records, retained until the scan reaches the end of the log. */
 interface KeptRecord {
@@ -34,13 +33,13 @@ export type LogScan = Omit<RecoveredLog, 'hardState' | 'stateDirectory' | 'held'
  * WrongDirectoryError if a newer version has written to it.
  */
 export async function scanLog(
-  database: EntryRecords,
+  pages: AsyncIterable<readonly Row[]>,
   path: string,
   state: LogState,
   options: ScanOptions,
 ): Promise<LogScan> {
   const scanner = new LogScanner(path, state, options)
-  for await (const records of pagesOf(database, ENTRY_KEYS)) {
+  for await (const records of pages) {
     for (const [key, bytes] of records) scanner.addRecord(key, bytes)
     options.progress?.(scanner.last.index - state.boundary.index, state.lastIndex - state.boundary.index)
   }

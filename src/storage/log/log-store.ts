@@ -2,6 +2,7 @@ import type { Write } from '../../raft/boundary.ts'
 import type { IndexedConfiguration } from '../../raft/configuration.ts'
 import type { HardState, LogEntry, LogIndex, LogPosition, Term } from '../../raft/types.ts'
 import type { HeldChanges, HeldRecord } from '../../wire/exchange/fast-writes.ts'
+import type { Pace } from '../disk.ts'
 
 /** The contents of the log at startup. */
 export interface RecoveredLog {
@@ -23,6 +24,16 @@ export interface RecoveredLog {
   readonly stateDirectory: string
   /** The writes that this node holds for its leader, outside the log. */
   readonly held: readonly HeldRecord[]
+  /** Set if `boundary` is the checkpoint, because older entries are lost. The next append makes that durable. */
+  readonly lost?: LostSegments | undefined
+}
+
+/** Segments that are missing or damaged, and have only entries up to a checkpoint. */
+export interface LostSegments {
+  readonly checkpoint: LogPosition
+  readonly segments: readonly number[]
+  /** Their names, and what is wrong with the first. */
+  readonly finding: string
 }
 
 export interface OpenLogOptions {
@@ -30,6 +41,11 @@ export interface OpenLogOptions {
   readonly tailBytes: number
   /** The index of `RecoveredLog.anchor`, which is the last entry included in the state store. */
   readonly anchorIndex: LogIndex
+  /**
+   * The state's last entry, and a function that verifies the whole state or rejects. With these, the log may do
+   * without lost segments. Default: any loss is damage.
+   */
+  readonly checkpoint?: { readonly position: LogPosition; verifyState(): Promise<void> } | undefined
   /** The approximate distance between trim points, in bytes. Default: 256 KiB. */
   readonly trimStepBytes?: number
   /** Called periodically while a long log is being read. */
@@ -78,5 +94,19 @@ export interface LogStore {
   trim(upTo: LogPosition): void
   /** True if the next append will trim some entries, even if it writes nothing else. */
   readonly trimReady: boolean
+  /** Absent if the log has no files. */
+  readonly files?: LogFiles
   close(): Promise<void>
+}
+
+/** Finds damage in the files of an open log. The promises reject with DamagedDataError or DiskError. */
+export interface LogFiles {
+  /** Rejects if a start would find damage in the log. */
+  verify(pace: Pace): Promise<void>
+  /** Resolves to the lost segments up to a durable checkpoint, if there are any. Rejects unless the rest continues it. */
+  findLost(checkpoint: LogPosition, pace: Pace): Promise<LostSegments | undefined>
+  /** Makes an append trim the log to the checkpoint, and set the segments aside. Verify the whole state first. */
+  trimLost(lost: LostSegments): void
+  /** True until that is durable. Until then, a read may fail. */
+  readonly isTrimmingLost: boolean
 }

@@ -4,7 +4,7 @@ import { damaged } from '../disk-failure.ts'
 import type { Disk } from '../disk.ts'
 import type { Extent } from './extents.ts'
 
-/** The log's first database, which is segment 0. It is never closed or removed, because it holds the directory's lock. */
+/** The log's first database, which is segment 0. It stays open, because it holds the directory's lock. */
 export const LOG = 'log'
 
 /** The write buffer is large so that appends do not stall while LevelDB flushes and compacts tables. */
@@ -43,6 +43,14 @@ export function writeCatalog(disk: Disk, catalog: Catalog): Promise<void> {
 
 export function encodeExtents(logId: number, extents: readonly Extent[]): Uint8Array {
   return encodeChecked({ logId, extents: extents.map(({ segment, firstIndex }) => [segment, firstIndex]) })
+}
+
+/** Returns the log and the segment that a record of extents was written to, or undefined if it is missing or corrupt. */
+export function labelOf(record: Uint8Array | undefined): { logId: unknown; segment: unknown } | undefined {
+  const found = (record && decodeChecked(record)) as { logId?: unknown; extents?: unknown[][] } | undefined
+  return Array.isArray(found?.extents)
+    ? { logId: found.logId, segment: found.extents.at(-1)?.[0] }
+    : undefined
 }
 
 /** Decodes a segment's record of extents. Throws DamagedDataError unless this log has written it to this segment. */

@@ -1,9 +1,10 @@
-import { StopError } from '../../common/errors.ts'
-import { damaged } from '../disk-failure.ts'
-import type { Database, DatabaseBatch, Disk, Row } from '../disk.ts'
+import { DamagedDataError, StopError } from '../../common/errors.ts'
+import { damaged, orDamage } from '../disk-failure.ts'
+import type { Database, DatabaseBatch, Disk, Pace, Row } from '../disk.ts'
 import { type Extent, extentsAfter, type Placement } from './extents.ts'
 import type { EntryRecords } from './log-reader.ts'
-import { EXTENTS_KEY, STATE_KEY } from './log-records.ts'
+import { decodeState, EXTENTS_KEY, readState, STATE_KEY } from './log-records.ts'
+import { assertCatalogIsCurrent, wasNeverWritten } from './segment-evidence.ts'
 import {
   CATALOG_FILE,
   decodeExtents,
@@ -30,6 +31,8 @@ const BATCH_OVERHEAD_BYTES = 192
  */
 const MAX_OVERFLOW = 4
 
+const MAX_READ_ATTEMPTS = 3
+
 interface OpenSegment {
   readonly number: number
   readonly database: Database
@@ -49,11 +52,14 @@ type Spare =
 export class Segments implements SegmentSource {
   extents: readonly Extent[] = [{ segment: 0, firstIndex: 1 }]
   readonly #disk: Disk
-  readonly #first: Database
+  /** Segment 0, or why it cannot be opened. Until it is replaced, the active segment's lock keeps other processes out. */
+  #first: Database | DamagedDataError
   readonly #reader = new SegmentReader(this)
   /** The sizes of closed segments, in bytes. */
   readonly #sizes = new Map<number, number>()
-  #active: OpenSegment
+  /** Closed segments that are set aside instead of being removed, once they are trimmed. */
+  readonly #damaged = new Set<number>()
+  #active!: OpenSegment
   #spare: Spare = { state: 'missing' }
   #logId = 0
   #activeBytes = 0
@@ -63,15 +69,15 @@ export class Segments implements SegmentSource {
   #removing = Promise.resolve()
   #isClosed = false
 
-  private constructor(disk: Disk, first: Database) {
+  private constructor(disk: Disk, first: Database | DamagedDataError) {
     this.#disk = disk
     this.#first = first
-    this.#active = { number: 0, database: first }
   }
 
   /** Locks the directory, and opens the active segment. Throws like `Disk.openDatabase`. */
   static async open(disk: Disk, { createIfMissing } = { createIfMissing: false }): Promise<Segments> {
-    const segments = new Segments(disk, await disk.openDatabase(LOG, { ...LOG_OPTIONS, createIfMissing }))
+    const first = await orDamage(disk.openDatabase(LOG, { ...LOG_OPTIONS, createIfMissing }))
+    const segments = new Segments(disk, first)
     try {
       await segments.#findActive()
     } catch (error) {
@@ -92,7 +98,12 @@ export class Segments implements SegmentSource {
   }
 
   get entries(): EntryRecords {
-    return this.isSingle ? this.#first : this.#reader
+    return this.isSingle ? this.active : this.#reader
+  }
+
+  /** Like `entries`, but a closed segment is read from the disk again. */
+  get uncachedEntries(): EntryRecords {
+    return this.isSingle ? this.active : new SegmentReader(this)
   }
 
   /**
@@ -121,7 +132,9 @@ export class Segments implements SegmentSource {
 
   /** Returns the first batch of the next segment. The caller must add the state record and all held writes. */
   async rotate(): Promise<DatabaseBatch> {
-    if (this.#spare.state === 'preparing') await this.#spare.done
+    // On a quiet node the spare waits for weeks, and LevelDB would not notice that its file has been deleted.
+    await this.#replaceSpareUnless(async (name) => (await this.#disk.kindOf(name)) === 'empty')
+    while (this.#spare.state === 'preparing') await this.#spare.done
     const spare = this.#spare
     if (spare.state !== 'ready') throw (spare as Extract<Spare, { state: 'failed' }>).error
     this.#spare = { state: 'inUse', segment: spare.segment }
@@ -146,14 +159,27 @@ export class Segments implements SegmentSource {
     this.#removeUnused(numbersOf(before))
   }
 
+  /** Call before a batch trims these segments. */
+  foundDamaged(segments: readonly number[]): void {
+    for (const segment of segments) this.#damaged.add(segment)
+  }
+
   /** Removes what a crash has left behind. Call it only after the whole log has been verified. */
   async verified(): Promise<void> {
     this.#reader.forget()
+    const disk = this.#disk
     const newest = ('segment' in this.#spare ? this.#spare.segment : this.#active).number
-    const found = segmentsIn(await this.#disk.list())
-    this.#removeUnused(found.filter((number) => number < newest))
-    // The name of an unfinished spare is about to be used again.
-    if (found.includes(newest + 1)) await this.#disk.removeDatabase(segmentName(newest + 1))
+    if (((await readCatalog(disk))?.newest ?? 0) > newest) await this.#writeCatalog(newest)
+    const leftovers = [0]
+    for (const number of segmentsIn(await disk.list())) {
+      if (number === 0 || number > newest + 1) continue
+      const kind = await disk.kindOf(segmentName(number))
+      if (number < newest && kind !== 'foreign') leftovers.push(number)
+      // An unfinished spare has no records.
+      if (number > newest && (kind === 'empty' || kind === 'remains'))
+        await disk.removeDatabase(segmentName(number))
+    }
+    this.#removeUnused(leftovers)
   }
 
   async close(): Promise<void> {
@@ -162,31 +188,65 @@ export class Segments implements SegmentSource {
     await this.#closing
     await this.#removing
     if ('segment' in this.#spare) await this.#spare.segment.database.close()
-    if (!this.isSingle) await this.active.close()
-    await this.#first.close()
+    // It is undefined if it could not be found.
+    if (this.#active?.number > 0) await this.active.close()
+    await this.databaseOf(0)?.close()
   }
 
   // ---- reading ----
 
   databaseOf(segment: number): Database | undefined {
-    return segment === 0 ? this.#first : segment === this.#active.number ? this.active : undefined
+    if (segment === 0) return this.#first instanceof DamagedDataError ? undefined : this.#first
+    return segment === this.#active.number ? this.active : undefined
   }
 
   async load(segment: number): Promise<Row[]> {
+    if (segment === 0 && this.#first instanceof DamagedDataError) throw this.#first
     await this.#closing
     const rows = await this.#disk.readDatabase(segmentName(segment))
     this.#decodeExtents(segment, rows.find(([key]) => Buffer.compare(key, EXTENTS_KEY) === 0)?.[1])
     return rows
   }
 
-  /** Verifies the files of each segment. Rejects with DamagedDataError or DiskError. */
-  async verifyFiles(pace: (bytes: number) => Promise<void>): Promise<void> {
-    for (const segment of new Set([0, ...numbersOf(this.extents)])) {
-      await this.#disk.verifyDatabase?.(segmentName(segment), { pace }).catch((error: unknown) => {
-        const wasTrimmed = segment > 0 && !numbersOf(this.extents).includes(segment)
-        if (!wasTrimmed || !(error instanceof StopError)) throw error
-      })
+  /** LevelDB reads an open segment partly from memory, so this verifies its files. Rejects like `verifyFiles`. */
+  async verifyFirst(pace: Pace): Promise<void> {
+    if (this.isSingle || !numbersOf(this.extents).includes(0)) return
+    await this.#disk.verifyDatabase?.(LOG, { pace }).catch((error: unknown) => this.#unlessTrimmed(0, error))
+  }
+
+  /**
+   * Verifies the files that a start opens: the catalog and the open segments. A damaged spare is replaced. Rejects with
+   * DamagedDataError or DiskError.
+   *
+   * @param batchNumber the last batch that the active segment is known to have
+   */
+  async verifyFiles(batchNumber: number, pace: Pace): Promise<void> {
+    const [disk, { number }] = [this.#disk, this.#active]
+    const { logId = this.#logId, newest = 0 } = (await readCatalog(disk)) ?? {}
+    if (newest < number || logId !== this.#logId)
+      throw damaged(`${disk.path}/${CATALOG_FILE} is missing, or is not that of ${segmentName(number)}`)
+    await this.#verifyEnd(number, batchNumber, pace).catch((error: unknown) =>
+      this.#unlessTrimmed(number, error),
+    )
+    await this.verifyFirst(pace)
+    await this.#replaceSpareUnless(
+      async (name) => !((await orDamage(disk.verifyDatabase?.(name, { pace }))) instanceof DamagedDataError),
+    )
+  }
+
+  /** A torn end passes for the result of a crash, so the files must also have the last batch. */
+  async #verifyEnd(segment: number, batchNumber: number, pace: Pace): Promise<void> {
+    const [name, { path }] = [segmentName(segment), this.#disk]
+    // The batch may move from the write-ahead file to a table during an attempt.
+    for (let attempt = 0; attempt < MAX_READ_ATTEMPTS; attempt++) {
+      const [row] = await this.#disk.readDatabase(name, { key: STATE_KEY, pace })
+      if (row !== undefined && decodeState(row[1], path).batchNumber >= batchNumber) return
     }
+    throw damaged(`${path}/${name} has lost its end, with batch ${batchNumber}`)
+  }
+
+  #unlessTrimmed(segment: number, error: unknown): void {
+    if (numbersOf(this.extents).includes(segment) || !(error instanceof StopError)) throw error
   }
 
   /** The size of the files, in bytes. */
@@ -206,32 +266,72 @@ export class Segments implements SegmentSource {
   /** The newest segment is the active one, or else an empty spare. */
   async #findActive(): Promise<void> {
     const disk = this.#disk
-    const { logId = 0, newest = 0 } = (await readCatalog(disk)) ?? {}
+    const catalog = await readCatalog(disk)
+    await assertCatalogIsCurrent(disk, catalog)
+    const { logId = 0, newest = 0 } = catalog ?? {}
     this.#logId = logId
-    const unknown = segmentsIn(await disk.list()).find((number) => number > newest + 1)
-    if (unknown !== undefined)
-      throw damaged(`${disk.path}/${CATALOG_FILE} is missing, or older than ${segmentName(unknown)}`)
-    if (newest === 0) return
-    const segment = await this.#open(newest, false)
-    this.#spare = { state: 'ready', segment }
-    if (segment.database.getSync(STATE_KEY) !== undefined) this.#activate(segment)
-    else if (newest > 1) this.#active = await this.#open(newest - 1, false)
+    const segment = newest === 0 ? undefined : await orDamage(this.#open(newest, false))
+    if (segment instanceof DamagedDataError) await this.#skipLostSpare(newest, segment)
+    else if (segment === undefined) this.#active = await this.#openExisting(0)
+    else {
+      this.#spare = { state: 'ready', segment }
+      const isUsed = segment.database.getSync(STATE_KEY) !== undefined
+      this.#active = isUsed ? segment : await this.#openExisting(newest - 1)
+      if (isUsed) this.#spare = { state: 'missing' }
+    }
     if (this.isSingle) return
     this.extents = this.#decodeExtents(this.#active.number, this.active.getSync(EXTENTS_KEY))
   }
 
-  async #prepare(): Promise<void> {
+  async #skipLostSpare(number: number, damage: DamagedDataError): Promise<void> {
+    const before = await orDamage(this.#openExisting(number - 1))
+    if (before instanceof DamagedDataError) throw damage
+    this.#active = before
+    const state = readState(before.database, this.#disk.path)
+    if (state === undefined || !(await wasNeverWritten(this.#disk, number, state.batchNumber))) throw damage
+  }
+
+  async #replaceSpareUnless(isSound: (name: string) => Promise<boolean>): Promise<void> {
+    const spare = this.#spare
+    if (spare.state !== 'ready' || (await isSound(segmentName(spare.segment.number)))) return
+    if (this.#spare === spare && !this.#isClosed)
+      this.#spare = { state: 'preparing', done: this.#prepare(spare.segment) }
+  }
+
+  /** @param unusable the spare to replace */
+  async #prepare(unusable?: OpenSegment): Promise<void> {
     const number = this.#active.number + 1
     let segment: OpenSegment | undefined
     try {
+      await unusable?.database.close()
+      if (unusable !== undefined) await this.#writeCatalog(number - 1)
+      await this.#vacate(number)
       segment = await this.#open(number, true)
       await this.#disk.syncNames(segmentName(number))
-      await writeCatalog(this.#disk, { logId: this.#logId, newest: number })
+      await this.#writeCatalog(number)
       this.#spare = { state: 'ready', segment }
     } catch (error) {
       await segment?.database.close().catch(() => {})
       this.#spare = { state: 'failed', error }
     }
+  }
+
+  #writeCatalog(newest: number): Promise<void> {
+    return writeCatalog(this.#disk, { logId: this.#logId, newest })
+  }
+
+  /** Frees a segment's name. Whatever may have content is kept under another one. */
+  async #vacate(segment: number): Promise<void> {
+    const name = segmentName(segment)
+    const kind = await this.#disk.kindOf(name)
+    if (kind === 'used' || kind === 'foreign') await this.#disk.setAside(name)
+    else if (kind !== 'absent') await this.#disk.removeDatabase(name)
+  }
+
+  async #openExisting(number: number): Promise<OpenSegment> {
+    if (number > 0) return this.#open(number, false)
+    if (this.#first instanceof DamagedDataError) throw this.#first
+    return { number, database: this.#first }
   }
 
   async #open(number: number, createIfMissing: boolean): Promise<OpenSegment> {
@@ -255,14 +355,26 @@ export class Segments implements SegmentSource {
       if (used.has(segment)) continue
       this.#reader.forget(segment)
       this.#sizes.delete(segment)
-      const remove = (): Promise<void> =>
-        segment === 0
-          ? emptyDatabase(this.#first, () => this.#isClosed)
-          : this.#disk.removeDatabase(segmentName(segment))
       this.#removing = Promise.all([this.#removing, this.#closing])
-        .then(remove)
+        .then(() => this.#remove(segment))
         .catch(() => {})
     }
+  }
+
+  async #remove(segment: number): Promise<void> {
+    const isDamaged = this.#damaged.delete(segment)
+    const first = this.databaseOf(0)
+    if (segment === 0 && first !== undefined) {
+      // LevelDB can abort on a damaged table, and the lock cannot be moved. The next start replaces the database.
+      if (!isDamaged) await emptyDatabase(first, () => this.#isClosed)
+      return
+    }
+    const name = segmentName(segment)
+    // Logs of other programs may have ended up in a directory called `log`.
+    if (isDamaged || (segment === 0 && (await this.#disk.kindOf(name)) === 'foreign'))
+      await this.#vacate(segment)
+    else await this.#disk.removeDatabase(name)
+    if (segment === 0) this.#first = (await this.#open(0, true)).database
   }
 
   #decodeExtents(segment: number, record: Uint8Array | undefined): Extent[] {

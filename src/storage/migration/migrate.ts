@@ -17,7 +17,7 @@ import {
 } from '../identity.ts'
 import { indexKey, readState, stateRecord } from '../log/log-records.ts'
 import { positionOf } from '../log/merge-writes.ts'
-import { STATE_PREFIX, unusedStateName } from '../state/state-directories.ts'
+import { removeLeftoverStates, unusedStateName } from '../state/state-directories.ts'
 import { convertState, READ_OPTIONS } from './conversion.ts'
 
 /** The free space that a migration needs, as a multiple of the state's size. */
@@ -84,15 +84,14 @@ async function replaceState(
   options: MigrationOptions,
 ): Promise<void> {
   // An interrupted migration may have left a partial new state behind.
-  for (const name of await disk.list())
-    if (name.startsWith(STATE_PREFIX) && name !== state.stateDirectory) await disk.removeDatabase(name)
+  await removeLeftoverStates(disk, state.stateDirectory)
   const from = { database: old, bytes: await disk.databaseBytes(state.stateDirectory) }
   await assertSpace(disk, from.bytes)
   const { clock, progress } = options
   const batch = log.batch()
   const first = state.boundary.index === 0 ? trimFirstEntry(batch, log, disk.path) : undefined
   const boundary = first ?? state.boundary
-  const name = await unusedStateName(disk)
+  const name = await unusedStateName(disk, state.stateDirectory)
   await convertState({ disk, clock, from, to: name, start: first, progress })
   const next = {
     ...state,

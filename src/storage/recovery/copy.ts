@@ -1,26 +1,21 @@
 import type { Clock } from '../../common/clock.ts'
-import { WrongDirectoryError } from '../../common/errors.ts'
-import { KvStateMachine } from '../../kv/state-machine.ts'
+import { DamagedDataError, WrongDirectoryError } from '../../common/errors.ts'
+import type { KvStateMachine } from '../../kv/state-machine.ts'
 import type { BackupHead } from '../../wire/admin/cluster.ts'
-import type { ArchiveAndStandby } from '../../wire/recovery/archive-and-standby.ts'
-import type { Disk } from '../disk.ts'
-import { LevelStateStore } from '../state/level-state-store.ts'
+import { findingOf } from '../disk-failure.ts'
 import type { NodeDisk } from '../node-disk.ts'
-import type { StateStore } from '../state/state-store.ts'
-import { examine } from './examination.ts'
 import { unusedStateName } from '../state/state-directories.ts'
-import type { IntactLog } from './rebuild.ts'
-
-/** The log is read and applied in pages of this many bytes. */
-const PAGE_BYTES = 1024 * 1024
-
-/** A checkpoint is written once the changes in memory exceed this many bytes. */
-const MAX_UNWRITTEN_BYTES = 32 * 1024 * 1024
+import type { StateStore } from '../state/state-store.ts'
+import { copyState } from './contents.ts'
+import { examine } from './examination.ts'
+import { describeLoss, type Salvage, salvage } from './salvage.ts'
 
 /** A copy of a data directory's contents, in the same form as a backup from a running node. */
 export interface DirectoryCopy {
   readonly head: BackupHead
   readonly chunks: AsyncIterable<Uint8Array>
+  /** Which writes may be missing, if the log is lost. */
+  readonly loss?: string | undefined
 }
 
 /**
@@ -33,25 +28,32 @@ export interface DirectoryCopy {
  *
  * @param version the Balsa version to record in the head
  * @param use reads the copy, which is removed afterward
+ * @param options.allowLostLog true to copy an intact state even if the log or a metadata file is damaged
  */
 export async function copyDirectory<T>(
   disk: NodeDisk,
   clock: Clock,
   version: string,
   use: (copy: DirectoryCopy) => Promise<T>,
+  { allowLostLog = false } = {},
 ): Promise<T> {
   const examination = await examine(disk, clock)
   const { identity, damage, log } = examination
+  let salvaged: Salvage | undefined
   try {
-    if (damage !== undefined) throw damage.error
-    const { clusterId, clusterName, nodeId } = identity!
-    const name = await unusedStateName(disk)
+    if (damage?.part === 'state') throw damage.error
+    if (damage !== undefined) salvaged = await salvageIfAllowed(disk, clock, damage.error, allowLostLog)
+    const contents = salvaged ?? log!
+    const { clusterId, clusterName, nodeId } = identity ?? UNKNOWN_IDENTITY
+    const name = await unusedStateName(disk, contents.stateDirectory)
     try {
-      const { store, machine } = await copyState(disk, clock, log!, name)
+      const { store, machine } = await copyState(disk, clock, contents, name)
       try {
         const estimatedBytes = await disk.databaseBytes(name)
         const headFields = { clusterId, clusterName, nodeId, version, estimatedBytes }
-        return await readCopy(store, machine, headFields, use)
+        return await readCopy(store, machine, headFields, (copy) =>
+          use({ ...copy, loss: salvaged && describeLoss(salvaged) }),
+        )
       } finally {
         await store.close()
       }
@@ -59,29 +61,32 @@ export async function copyDirectory<T>(
       await disk.removeDatabase(name)
     }
   } finally {
+    await salvaged?.close()
     await examination.close()
   }
 }
 
-/** A disk that can copy a closed database. */
-export type DiskWithCopy = Disk & Pick<NodeDisk, 'copyDatabase'>
+/** A backup needs no identity, except to record where it is from. */
+const UNKNOWN_IDENTITY = Object.freeze({
+  clusterId: new Uint8Array(16),
+  clusterName: 'unknown',
+  nodeId: 'unknown',
+})
 
-/** Copies the current state, opens the copy, and applies the entire log to it. */
-export async function copyState(
-  disk: DiskWithCopy,
+async function salvageIfAllowed(
+  disk: NodeDisk,
   clock: Clock,
-  log: IntactLog,
-  name: string,
-): Promise<{ readonly store: StateStore; readonly machine: KvStateMachine }> {
-  await disk.copyDatabase(log.recovered.stateDirectory, name)
-  const store = new LevelStateStore({ disk, name, clock, createIfMissing: false })
-  await store.open()
-  try {
-    return { store, machine: await applyLog(store, log) }
-  } catch (error) {
-    await store.close()
-    throw error
-  }
+  damage: DamagedDataError,
+  isAllowed: boolean,
+): Promise<Salvage> {
+  const found = await salvage(disk, clock)
+  if (found === undefined) throw damage
+  if (isAllowed) return found
+  await found.close()
+  throw new DamagedDataError(
+    `${findingOf(damage)}. The state is intact, so add --allow-lost-log to back it up anyway. ${describeLoss(found)}`,
+    { cause: damage },
+  )
 }
 
 async function readCopy<T>(
@@ -102,50 +107,4 @@ async function readCopy<T>(
   } finally {
     await snapshot.close()
   }
-}
-
-/**
- * Returns the archive and standby settings as of the end of a directory's log. Writes nothing: the entries after the
- * last checkpoint are applied in memory.
- */
-export async function latestArchiveAndStandby(
-  disk: Disk,
-  clock: Clock,
-  log: IntactLog,
-): Promise<ArchiveAndStandby> {
-  const store = new LevelStateStore({
-    disk,
-    name: log.recovered.stateDirectory,
-    clock,
-    createIfMissing: false,
-  })
-  await store.open()
-  try {
-    return (await applyLog(store, log, async () => {})).archiveAndStandby
-  } finally {
-    await store.close()
-  }
-}
-
-async function applyLog(
-  store: StateStore,
-  { store: log, recovered }: IntactLog,
-  save = checkpoint,
-): Promise<KvStateMachine> {
-  const machine = await KvStateMachine.restore(store)
-  while (machine.applied.index < recovered.last.index) {
-    const { entries } = await log.read(machine.applied.index + 1, recovered.last.index, PAGE_BYTES)
-    for (const entry of entries) machine.apply(entry)
-    if (machine.unwrittenMemoryBytes > MAX_UNWRITTEN_BYTES) await save(store, machine)
-  }
-  await save(store, machine)
-  return machine
-}
-
-/** Writes a checkpoint of everything that a standalone state machine has applied. */
-export async function checkpoint(store: StateStore, machine: KvStateMachine): Promise<void> {
-  const changes = machine.freeze()
-  if (changes === undefined) return
-  await store.writeCheckpoint(changes, PAGE_BYTES)
-  while (!machine.checkpointWritten());
 }

@@ -16,12 +16,19 @@ import { Segments } from '../log/segments.ts'
 import { PeersFile } from '../peers-file.ts'
 import { readVerdict } from '../verdict-file.ts'
 import { StartsFile } from '../starts-file.ts'
+import type { Contents } from './contents.ts'
 
 /**
  * Which part of a data directory is damaged. `promises`: the identity, the log, its mark or the peers file, so the
  * node may have forgotten votes and acknowledgments. `state`: only the state, which can be rebuilt from the log.
  */
 export type DamagedPart = 'promises' | 'state'
+
+/** An open log that has every entry after the checkpoint. */
+export interface IntactLog extends Contents {
+  readonly store: LogStore
+  readonly recovered: RecoveredLog
+}
 
 /** The result of examining a data directory. Close it when it is no longer needed. */
 export interface Examination {
@@ -37,7 +44,7 @@ export interface Examination {
    */
   readonly verdict: OlderCopyError | undefined
   /** The open log, or undefined if it is damaged. */
-  readonly log: { readonly store: LogStore; readonly recovered: RecoveredLog } | undefined
+  readonly log: IntactLog | undefined
   close(): Promise<void>
 }
 
@@ -73,11 +80,19 @@ export async function examine(disk: Disk, clock: Clock, options = { former: fals
     await (await PeersFile.open(disk)).close()
     const { leftBehind } = await StartsFile.open(disk, randomIncarnation)
     const state = await examineState(disk, clock, segments.active)
-    const recovered = await store.open({ tailBytes: 0, anchorIndex: state.applied.index })
+    const checkpoint = state.error ? undefined : { position: state.applied, verifyState: async () => {} }
+    const recovered = await store.open({ tailBytes: 0, anchorIndex: state.applied.index, checkpoint })
+    const { stateDirectory } = recovered
+    const log: IntactLog = {
+      store,
+      recovered,
+      stateDirectory,
+      entriesAfter: (after) => store.entriesAfter(after),
+    }
     const stateError = state.error ?? anchorMismatch(state.applied, recovered, disk.path)
     const damage = stateError && { part: 'state' as const, error: stateError }
     const verdict = await readVerdict(disk)
-    return { identity, damage, leftBehind, verdict, log: { store, recovered }, close }
+    return { identity, damage, leftBehind, verdict, log, close }
   } catch (error) {
     await close()
     if (!(error instanceof DamagedDataError)) throw error

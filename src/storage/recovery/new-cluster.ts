@@ -1,6 +1,6 @@
 import { randomBytes as systemRandomBytes } from 'node:crypto'
 import { type Clock, timeOfDay } from '../../common/clock.ts'
-import { WrongDirectoryError } from '../../common/errors.ts'
+import { DamagedDataError, WrongDirectoryError } from '../../common/errors.ts'
 import { revisionOfNow } from '../../kv/succession.ts'
 import { newArchiveDirName } from '../../wire/recovery/archive-and-standby.ts'
 import {
@@ -13,15 +13,22 @@ import {
 import { inheritState, type InheritedState, type InheritOptions } from '../state/inherited-state.ts'
 import { PeersFile } from '../peers-file.ts'
 import { clearVerdict } from '../verdict-file.ts'
-import { StartsFile } from '../starts-file.ts'
-import { copyState, type DiskWithCopy } from './copy.ts'
+import { STARTS_FILE, StartsFile } from '../starts-file.ts'
+import { copyState, type DiskWithCopy } from './contents.ts'
 import { unusedStateName } from '../state/state-directories.ts'
-import type { IntactLog } from './rebuild.ts'
+import type { IntactLog } from './examination.ts'
+import type { Salvage } from './salvage.ts'
+import type { LogPosition } from '../../raft/types.ts'
+import { orDamage } from '../disk-failure.ts'
+import type { Disk } from '../disk.ts'
+import { createLog } from '../log/create-log.ts'
+import { MARK_FILE } from '../log/mark.ts'
+import { CATALOG_FILE, segmentName, segmentsIn } from '../log/segment-files.ts'
 
 /** The surviving directory's contents, and what to change in them. */
 export interface Survivor extends Pick<InheritOptions, 'rootPassword'> {
   readonly identity: DirectoryIdentity
-  readonly log: IntactLog
+  readonly log: IntactLog | Salvage
 }
 
 /** The sources of randomness that a simulation replaces. */
@@ -50,10 +57,10 @@ export async function makeNewCluster(
   { identity, log, rootPassword }: Survivor,
   { pickIncarnation = systemIncarnation, randomBytes = systemRandomBytes }: Randomness = {},
 ): Promise<Pick<InheritedState, 'archive' | 'revision'>> {
-  if (log.recovered.last.index === 0) {
+  if ('recovered' in log && log.recovered.last.index === 0) {
     throw new WrongDirectoryError(`${disk.path} has no data yet: start a new cluster with an empty directory`)
   }
-  const name = await unusedStateName(disk)
+  const name = await unusedStateName(disk, log.stateDirectory)
   let inherited: InheritedState
   try {
     const { store } = await copyState(disk, clock, log, name)
@@ -76,12 +83,30 @@ export async function makeNewCluster(
   }
   await writeFormerIdentity(disk, identity)
   const { boundary, revision, archive } = inherited
-  const reset = { boundary, keepSuffix: false, directory: name }
-  await log.store.append([{ id: 1, hardState: undefined, reset, entries: [] }])
-  log.store.writeMark()
+  if ('recovered' in log) {
+    const reset = { boundary, keepSuffix: false, directory: name }
+    await log.store.append([{ id: 1, hardState: undefined, reset, entries: [] }])
+    log.store.writeMark()
+  } else {
+    await log.close()
+    await replaceLog(disk, name, boundary)
+  }
   await (await PeersFile.create(disk)).close()
   await (await StartsFile.open(disk, pickIncarnation)).forgetPeers()
   await clearVerdict(disk)
   await writeIdentity(disk, singleNodeIdentity(identity, randomBytes(16), pickIncarnation()))
   return { revision, archive }
+}
+
+/** Sets aside what is left of a lost log, and starts an empty one. */
+async function replaceLog(disk: Disk, stateDirectory: string, boundary: LogPosition): Promise<void> {
+  // The newest go first. After an interruption, the rest is then no log, and the new state is the one to continue with.
+  for (const segment of segmentsIn(await disk.list()).sort((a, b) => b - a)) {
+    const name = segmentName(segment)
+    if (segment === 0 || (await disk.kindOf(name)) !== 'foreign') await disk.setAside(name)
+  }
+  for (const name of [CATALOG_FILE, MARK_FILE]) await disk.setAside(name)
+  if ((await orDamage(StartsFile.open(disk, systemIncarnation))) instanceof DamagedDataError)
+    await disk.setAside(STARTS_FILE)
+  await createLog(disk, stateDirectory, boundary)
 }

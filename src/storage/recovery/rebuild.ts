@@ -11,14 +11,8 @@ import { randomIncarnation } from '../identity.ts'
 import { StartsFile } from '../starts-file.ts'
 import { clearVerdict } from '../verdict-file.ts'
 import { unusedStateName } from '../state/state-directories.ts'
-import { examine } from './examination.ts'
+import { examine, type IntactLog } from './examination.ts'
 import { SUMMARY_SETTINGS } from '../state/row-summaries.ts'
-
-/** An open, intact log and its contents. */
-export interface IntactLog {
-  readonly store: LogStore
-  readonly recovered: RecoveredLog
-}
 
 /** A copy of another node's state, as it streams in. */
 export interface PeerState {
@@ -61,7 +55,7 @@ export async function rebuildFromPeer(
   { store, recovered }: IntactLog,
   state: PeerState,
 ): Promise<string | undefined> {
-  const name = await unusedStateName(disk)
+  const name = await unusedStateName(disk, recovered.stateDirectory)
   const builder = await createSnapshotBuilder({
     disk,
     name,
@@ -84,6 +78,8 @@ export async function rebuildFromPeer(
     await disk.renameDatabase(name, recovered.stateDirectory)
     return aside
   }
+  // Lost segments must be trimmed before the log is read.
+  await store.append([])
   const keepSuffix = await containsEntry(store, recovered, position)
   const hardState = termAtLeast(recovered.hardState, position.term)
   const reset = { boundary: position, keepSuffix, directory: name }
@@ -138,7 +134,8 @@ export async function rejoin(
   let state: string | undefined
   try {
     for (const segment of segmentsIn(await disk.list()))
-      copies.push(await disk.copyAside(segmentName(segment)))
+      if ((await disk.kindOf(segmentName(segment))) !== 'foreign')
+        copies.push(await disk.copyAside(segmentName(segment)))
     const examination = await examine(disk, clock)
     try {
       state = await rebuild(examination.log!)

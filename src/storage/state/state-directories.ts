@@ -8,6 +8,12 @@ import type { StateStore } from './state-store.ts'
 /** State databases are named with this prefix followed by a number. */
 export const STATE_PREFIX = 'state-'
 
+/**
+ * How far an unfinished state's number can be ahead of the current one. Up to 0.6.0, each snapshot that was offered
+ * took a number.
+ */
+const MAX_SKIPPED_NUMBERS = 100
+
 type OpenOptions = Pick<LevelStateStoreOptions, 'createIfMissing' | 'verifiesRows'>
 
 /**
@@ -20,7 +26,6 @@ export class StateDirectories {
   readonly #summaries: SummarySettings | undefined
   #name: string
   #store: StateStore | undefined
-  #lastNumber = 0
 
   /** @param name the current state */
   constructor(disk: Disk, clock: Clock, name: string, summaries?: SummarySettings) {
@@ -35,18 +40,21 @@ export class StateDirectories {
     return this.#store
   }
 
-  /** Opens the current state and removes all others. The state is only created on the first start. */
+  /** Opens the current state and removes the leftovers. The state is only created on the first start. */
   async open(options: OpenOptions): Promise<void> {
     this.#store = await this.#open(this.#name, options)
-    for (const name of await this.#disk.list()) {
-      if (!name.startsWith(STATE_PREFIX)) continue
-      this.#lastNumber = Math.max(this.#lastNumber, Number(name.slice(STATE_PREFIX.length)) || 0)
-      if (name !== this.#name) await this.#disk.removeDatabase(name)
-    }
+    await removeLeftoverStates(this.#disk, this.#name)
   }
 
-  newName(): string {
-    return `${STATE_PREFIX}${++this.#lastNumber}`
+  newName(): Promise<string> {
+    return unusedStateName(this.#disk, this.#name)
+  }
+
+  /** The size of the current state, and of one that is being built. */
+  async diskBytes(): Promise<number> {
+    const names = [this.#name, ...(await otherStates(this.#disk, this.#name))]
+    const sizes = await Promise.all(names.map((name) => this.#disk.databaseBytes(name)))
+    return sizes.reduce((sum, size) => sum + size, 0)
   }
 
   async replace(name: string, adopt: (store: StateStore) => Promise<void>): Promise<void> {
@@ -77,8 +85,29 @@ export class StateDirectories {
   }
 }
 
-/** Returns an unused name for a state. If that state never becomes current, the node removes it on its next start. */
-export async function unusedStateName(disk: Pick<Disk, 'list'>): Promise<string> {
-  const numbers = (await disk.list()).map((name) => Number(/^state-(\d+)$/.exec(name)?.[1] ?? 0))
-  return `state-${Math.max(0, ...numbers) + 1}`
+/** Returns the number in the name of a state or of its migration's scratch database, or NaN for any other name. */
+export function stateNumberOf(name: string): number {
+  return Number(/^state-([1-9]\d*)(-sorting)?$/.exec(name)?.[1])
+}
+
+/** Returns the first unused name after the current one. The next start removes that state, unless it has become current. */
+export async function unusedStateName(disk: Pick<Disk, 'list'>, current: string): Promise<string> {
+  const names = await disk.list()
+  let number = stateNumberOf(current) + 1
+  while (names.includes(`${STATE_PREFIX}${number}`)) number++
+  return `${STATE_PREFIX}${number}`
+}
+
+/** Removes the states that were replaced or never finished, and nothing that only has such a name. */
+export async function removeLeftoverStates(disk: Disk, current: string): Promise<void> {
+  for (const name of await otherStates(disk, current)) await disk.removeDatabase(name)
+}
+
+async function otherStates(disk: Disk, current: string): Promise<string[]> {
+  const found: string[] = []
+  for (const name of await disk.list()) {
+    const isReachable = stateNumberOf(name) <= stateNumberOf(current) + MAX_SKIPPED_NUMBERS
+    if (name !== current && isReachable && (await disk.kindOf(name)) !== 'foreign') found.push(name)
+  }
+  return found
 }

@@ -119,7 +119,7 @@ async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): 
     isVerified: true,
     logStore,
     stateStore,
-    newStateName: () => 'none',
+    newStateName: () => Promise.resolve('none'),
     buildState: () =>
       Promise.reject(new SnapshotError('an in-memory node cannot receive snapshots', { resumable: false })),
     replaceState: () =>

@@ -159,6 +159,7 @@ export interface DiskStatus {
   readonly checkpointAgeMs: number
   /** Null if the node predates this field. */
   readonly stateSpace: StateSpace | null
+  readonly freeInodes?: number | undefined
 }
 
 /** Message StateSpace of cluster.proto. */
@@ -232,6 +233,7 @@ const DISK = message<DiskStatus>({
   lowOnSpace: [5, bool],
   checkpointAgeMs: [6, uint],
   stateSpace: [7, nullable(STATE_SPACE, 'stateSpace')],
+  freeInodes: [8, optional(uint)],
 })
 
 const CACHE = message<CacheStatus>({

@@ -16,6 +16,7 @@ class Fixture {
   readonly clock = new ManualClock()
   readonly lines: { level: number; msg: string; freeBytes?: number }[] = []
   free: number | Error = 5000
+  freeInodes: number | undefined
   connected = ['n2', 'n3']
   voters = ['n1', 'n2', 'n3']
   readonly guard: SpaceGuard
@@ -27,7 +28,7 @@ class Fixture {
     const disk = {
       space: async () => {
         if (this.free instanceof Error) throw this.free
-        return { freeBytes: this.free, totalBytes: 10_000 }
+        return { freeBytes: this.free, totalBytes: 10_000, freeInodes: this.freeInodes }
       },
     }
     this.guard = new SpaceGuard(
@@ -69,6 +70,20 @@ describe('the disk space guard', () => {
       assert.ok(free >= 108 * mib, `${free / mib} MiB left`)
       guarded.guard.stop()
     }
+  })
+
+  it('refuses while inodes are few, unless it is turned off', async () => {
+    const [guarded, unguarded] = [new Fixture(), new Fixture(0)]
+    guarded.freeInodes = unguarded.freeInodes = 63
+    for (const { guard } of [guarded, unguarded]) await guard.start()
+    assert.match(guarded.refusal()!.message, /n1 has .* or is out of inodes/)
+    assert.equal(unguarded.refusal(), undefined)
+    guarded.freeInodes = 79
+    await guarded.setFree(5000)
+    assert.notEqual(guarded.refusal(), undefined)
+    guarded.freeInodes = 80
+    await guarded.setFree(5000)
+    assert.equal(guarded.refusal(), undefined)
   })
 
   it('counts only voters, and forgets a node that was removed', async () => {

@@ -185,7 +185,8 @@ describe('scrubbing', () => {
         const failed = (error: StopError) => resolve({ error, milliseconds: clock.now() - began, bytes: 0 })
         const { directory: data, machine } = loaded
         const snapshot = () => data.stateStore.snapshot(machine.liveRows())
-        scrubber = new Scrubber({ directory: data, snapshot, clock, logger, failed }, settings)
+        const verifyLog = (pace: (bytes: number) => Promise<void>) => data.logStore.files!.verify(pace)
+        scrubber = new Scrubber({ directory: data, verifyLog, snapshot, clock, logger, failed }, settings)
         scrubber.scrubNow()
       })
     } finally {

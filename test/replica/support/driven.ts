@@ -237,6 +237,7 @@ export class DriverFixture {
       {
         raft: this.#raft,
         log: this.log,
+        logRepair: { guard: (read) => read() },
         state,
         scheduler,
         randomBytes: (count) => new Uint8Array(count),

@@ -30,6 +30,7 @@ import {
 import { showProgress } from '../../output/progress.ts'
 import { interruptible } from '../../signals.ts'
 import { checkName } from '../../mistakes.ts'
+import type { DirectoryCopy } from '../../../storage/recovery/copy.ts'
 
 interface BackupFlags extends IncompleteFlag, EncryptToFlag, IdentityFlag {
   readonly force?: boolean
@@ -37,6 +38,7 @@ interface BackupFlags extends IncompleteFlag, EncryptToFlag, IdentityFlag {
   readonly format: 'balsa' | 'etcd'
   readonly from?: string
   readonly disableAuth?: boolean
+  readonly allowLostLog?: boolean
 }
 
 /** `balsa backup FILE` writes a consistent backup of a running cluster. `balsa backup verify FILE` checks one. */
@@ -64,6 +66,7 @@ export function addBackup(program: Command, invocation: Invocation): void {
     .addOption(identityOption())
     .addOption(new Option('--disable-auth', 'with --format etcd, turn off access control in the snapshot'))
     .addOption(allowIncompleteOption())
+    .option('--allow-lost-log', 'with --data, accept a damaged log; the latest writes may be missing')
   command.addHelpText(
     'after',
     '\nFor this command, --timeout limits how long a node may go without sending data (default: 30s).\n' +
@@ -90,6 +93,7 @@ async function backUp(
     from,
     disableAuth = false,
     allowIncomplete = false,
+    allowLostLog = false,
     ...keyFlags
   }: BackupFlags,
   command: Command,
@@ -99,6 +103,7 @@ async function backUp(
   const options = globalOptions(command, context.env)
   if (format !== 'etcd' && (from !== undefined || disableAuth))
     throw new UsageError(`${disableAuth ? '--disable-auth' : '--from'} requires --format etcd`)
+  if (allowLostLog && data === undefined) throw new UsageError('--allow-lost-log requires --data')
   if (keyFlags.identity !== undefined && from === undefined)
     throw new UsageError('--identity requires --from. To encrypt a backup, use --encrypt-to')
   if (keyFlags.encryptTo !== undefined && format === 'etcd') {
@@ -121,7 +126,8 @@ async function backUp(
         etcd === undefined ? copy(stream, target, context) : etcd.convertStream(stream, conversion)
       if (etcd !== undefined && from !== undefined)
         summary = await etcd.convertFile(from, identities, conversion)
-      else if (data !== undefined) summary = await backUpStoppedNode(data, writeStream, conversion)
+      else if (data !== undefined)
+        summary = await backUpStoppedNode(data, writeStream, { ...conversion, allowLostLog })
       else summary = await writeStream(await requestBackup(context, options, signal))
       await target.finish()
     } catch (error) {
@@ -177,7 +183,10 @@ async function backUpStoppedNode(
     context,
     signal,
     ...flags
-  }: IncompleteFlag & { readonly context: CliContext; readonly signal: AbortSignal },
+  }: Pick<BackupFlags, 'allowIncomplete' | 'allowLostLog'> & {
+    readonly context: CliContext
+    readonly signal: AbortSignal
+  },
 ): Promise<BackupSummary> {
   if (!existsSync(data)) throw new UsageError(`no such directory: ${data}`)
   const { NodeDisk } = await import('../../../storage/node-disk.ts')
@@ -185,8 +194,9 @@ async function backUpStoppedNode(
   const { decodeSnapshotMeta } = await import('../../../storage/snapshot/chunk.ts')
   const { preserveOwnership } = await import('../../../storage/directory-owner.ts')
   const disk = await NodeDisk.open(data)
-  const use = async ({ head, chunks }: BackupStream): Promise<BackupSummary> => {
+  const use = async ({ head, chunks, loss }: DirectoryCopy): Promise<BackupSummary> => {
     checkComplete(decodeSnapshotMeta(head.meta).archiveAndStandby, data, flags)
+    if (loss !== undefined) await writeLines(context.stderr, `balsa: the log in ${data} is damaged. ${loss}`)
     async function* untilAborted(): AsyncGenerator<Uint8Array> {
       for await (const chunk of chunks) {
         signal.throwIfAborted()
@@ -196,7 +206,7 @@ async function backUpStoppedNode(
     return writeStream({ head, chunks: untilAborted() })
   }
   return preserveOwnership(data, () =>
-    copyDirectory(disk, systemClock({ keepAlive: true }), context.version, use),
+    copyDirectory(disk, systemClock({ keepAlive: true }), context.version, use, flags),
   )
 }
 

@@ -6,8 +6,8 @@ import { systemClock } from '../../../common/clock.ts'
 import { DamagedError } from '../../../common/errors.ts'
 import type { DirectoryIdentity } from '../../../storage/identity.ts'
 import type { NodeDisk } from '../../../storage/node-disk.ts'
-import type { Examination } from '../../../storage/recovery/examination.ts'
-import type { IntactLog } from '../../../storage/recovery/rebuild.ts'
+import type { Examination, IntactLog } from '../../../storage/recovery/examination.ts'
+import type { Salvage } from '../../../storage/recovery/salvage.ts'
 import { SnapshotError } from '../../../storage/snapshot/snapshot.ts'
 import { withByteCount } from '../../backup/backup-file.ts'
 import { requestBackup } from '../../backup/backup-source.ts'
@@ -24,6 +24,7 @@ import {
 import { readRootPassword } from '../../input/password-input.ts'
 import { showProgress, type Progress } from '../../output/progress.ts'
 import { interruptible } from '../../signals.ts'
+import { findingOf } from '../../../storage/disk-failure.ts'
 
 interface RecoverFlags extends IncompleteFlag {
   readonly data?: string
@@ -31,6 +32,7 @@ interface RecoverFlags extends IncompleteFlag {
   readonly setAside?: boolean
   readonly rebuild?: boolean
   readonly forceNewCluster?: boolean
+  readonly allowLostLog?: boolean
   readonly rootPassword?: string
   /** The hash of that password, once it has been read. */
   readonly rootHash?: Uint8Array | undefined
@@ -75,9 +77,17 @@ export function addRecover(program: Command, invocation: Invocation): void {
       'with --force-new-cluster, also set a new password for root; "-" prompts or reads standard input',
     )
     .addOption(allowIncompleteOption())
+    .option(
+      '--allow-lost-log',
+      'with --force-new-cluster, accept a damaged log; the latest writes may be missing',
+    )
   command.action(async (given: RecoverFlags) => {
     const { context } = invocation
     const options = globalOptions(command, context.env)
+    if (given.allowLostLog === true && given.forceNewCluster !== true)
+      throw new UsageError(
+        '--allow-lost-log requires --force-new-cluster, because this node may have forgotten its vote',
+      )
     const flags = { ...given, rootHash: await rootHashOf(given, context) }
     const { preserveOwnership } = await import('../../../storage/directory-owner.ts')
     // If a signal killed the process, file ownership would not be restored.
@@ -112,6 +122,8 @@ interface Report {
   readonly done: boolean
   /** The starting revision of the new cluster, if one was created. */
   readonly revision?: number
+  /** If the log is damaged but the state is not: the last revision that can be had. */
+  readonly intactRevision?: number
 }
 
 async function recover(
@@ -135,26 +147,39 @@ async function recover(
   const found = await examine(disk, systemClock({ keepAlive: true }), { former }).finally(() =>
     progress.stop(),
   )
+  let salvaged: Salvage | undefined
   try {
+    const { salvage } = await import('../../../storage/recovery/salvage.ts')
+    // A disk that has damaged the log may fail these reads too, and setting the data aside does not need them.
+    if (found.damage?.part === 'promises' && flags.setAside !== true)
+      salvaged = await salvage(disk, systemClock({ keepAlive: true })).finally(() => progress.stop())
     context.signal.throwIfAborted()
     if (flags.forceNewCluster === true) {
       if (found.damage === undefined) return await forceNewCluster(disk, found, flags)
+      if (salvaged !== undefined && found.identity !== undefined && flags.allowLostLog === true)
+        return await forceNewCluster(disk, found, flags, salvaged)
       // Only report the damage. Repairing it is a separate decision.
       flags = { data: directory }
     }
-    if (found.damage?.part === 'promises') return await handleLostPromises(directory, found, flags)
+    if (found.damage?.part === 'promises') return await handleLostPromises(directory, found, flags, salvaged)
     if (found.verdict?.leftBehind === true)
       return await handleLeftBehind(disk, found, flags, options, context)
     if (found.verdict !== undefined) return await handleLostPromises(directory, found, flags)
     if (found.damage === undefined && flags.rebuild !== true) return reportIntact(directory, found)
     return await handleDamagedState(disk, found, flags, options, context)
   } finally {
+    await salvaged?.close()
     await found.close()
   }
 }
 
 function reportIntact(directory: string, { identity, log, leftBehind }: Examination): Report {
-  const intactNote = `No damage found: identity, mark, log (${describeLog(log!)}) and state are intact.`
+  const { lost } = log!.recovered
+  const intactNote =
+    lost === undefined
+      ? `No damage found: identity, mark, log (${describeLog(log!)}) and state are intact.`
+      : `No data is lost: identity, mark, state and the rest of the log (${describeLog(log!)}) are intact. ` +
+        `The next start trims the old entries that are lost from ${lost.finding}. Take a backup, and check the disk.`
   const olderCopyNote =
     'If this is an older copy of the directory, the other nodes will reject the node when it starts. ' +
     'In a single-node cluster, an older copy goes undetected.'
@@ -176,7 +201,26 @@ const LOST_PROMISES =
   'as it is, the cluster could elect two leaders in one term or lose an acknowledged write, so ' +
   'this cannot be repaired from the other nodes. ' +
   'Any other nodes have all acknowledged writes, and keep serving as long as a majority is ' +
-  'running. If there are no other nodes, the data exists only in backups.'
+  'running.'
+
+const ONLY_BACKUPS = 'If there are no other nodes, the data exists only in backups.'
+
+async function explainSalvage(
+  directory: string,
+  { identity }: Examination,
+  salvaged: Salvage,
+): Promise<string> {
+  const { describeLoss } = await import('../../../storage/recovery/salvage.ts')
+  const data = `--data ${quote(directory)}`
+  return (
+    `The state (${salvaged.stateDirectory}) is intact. If no other node has the data, ` +
+    `\`balsa backup FILE ${data} --allow-lost-log\` saves it` +
+    (identity === undefined
+      ? ''
+      : `, and \`balsa recover ${data} --force-new-cluster --allow-lost-log\` makes it a new cluster`) +
+    `. ${describeLoss(salvaged)}`
+  )
+}
 
 function explainDisplacement(directory: string): string {
   return (
@@ -192,19 +236,28 @@ async function handleLostPromises(
   directory: string,
   found: Examination,
   flags: RecoverFlags,
+  salvaged?: Salvage,
 ): Promise<Report> {
   const { identity, damage, verdict } = found
+  const lastResort = salvaged === undefined ? ONLY_BACKUPS : await explainSalvage(directory, found, salvaged)
   const isDisplaced = damage === undefined && verdict!.displaced
   const report = {
     ...identityFields(directory, identity),
     damaged: damage === undefined ? ('copy' as const) : ('promises' as const),
     found: damage?.error.message ?? verdict!.finding,
-    meaning: isDisplaced ? explainDisplacement(directory) : LOST_PROMISES,
+    meaning: isDisplaced
+      ? explainDisplacement(directory)
+      : flags.setAside === true
+        ? LOST_PROMISES
+        : `${LOST_PROMISES} ${lastResort}`,
+    ...(salvaged && { intactRevision: salvaged.revision }),
   }
   const nextStep =
     'Then start the node with the empty directory and --join with the client address of another member, ' +
     `and replace the old member: balsa members replace ${identity?.nodeId ?? 'ID'}.` +
-    (isDisplaced ? '' : ' If it was the only node in its cluster, restore a backup (`balsa restore FILE`).')
+    (isDisplaced || salvaged !== undefined
+      ? ''
+      : ' If it was the only node in its cluster, restore a backup (`balsa restore FILE`).')
   if (flags.setAside !== true) {
     const remedy = `\`balsa recover --data ${quote(directory)} --set-aside\` moves the data aside and deletes nothing. ${nextStep}`
     return { ...report, remedy, done: false }
@@ -348,21 +401,25 @@ class VerificationProgress {
 }
 
 /**
- * Turns an intact directory whose cluster has lost its majority into a new cluster. Without `--yes`, only describes
+ * Turns a directory whose cluster has lost its majority into a new cluster. Without `--yes`, only describes
  * the effect.
  */
 async function forceNewCluster(
   disk: NodeDisk,
-  { identity, log, verdict }: Examination,
+  { damage, identity, log, verdict }: Examination,
   flags: RecoverFlags,
+  salvaged?: Salvage,
 ): Promise<Report> {
-  const { latestArchiveAndStandby } = await import('../../../storage/recovery/copy.ts')
-  const archiveAndStandby = await latestArchiveAndStandby(disk, systemClock({ keepAlive: true }), log!)
+  const { latestState } = await import('../../../storage/recovery/contents.ts')
+  const { describeLoss } = await import('../../../storage/recovery/salvage.ts')
+  const { archiveAndStandby } = salvaged ?? (await latestState(disk, systemClock({ keepAlive: true }), log!))
   const incomplete = incompleteWarning(archiveAndStandby, 'It')
   const { following } = archiveAndStandby
-  const { index, term } = log!.recovered.last
+  const { index, term } = (salvaged ?? log!.recovered).last
   const found =
-    `The directory is intact. Its last entry has term ${term} and index ${index}.` +
+    (salvaged === undefined
+      ? `The directory is intact. Its last entry has term ${term} and index ${index}.`
+      : `${findingOf(damage!.error)}. The state (${salvaged.stateDirectory}) is intact. ${describeLoss(salvaged)}`) +
     (verdict === undefined
       ? ''
       : ` However, other nodes know of writes that it is missing: ${verdict.finding}`) +
@@ -370,7 +427,11 @@ async function forceNewCluster(
       ? ''
       : ` It belongs to a standby of ${following.source}; as a new cluster, it follows no source and accepts writes.`) +
     (incomplete === undefined ? '' : ` ${incomplete}`)
-  const report = { ...identityFields(disk.path, identity), damaged: 'nothing' as const, found }
+  const report = {
+    ...identityFields(disk.path, identity),
+    damaged: salvaged ? ('promises' as const) : ('nothing' as const),
+    found,
+  }
   if (flags.yes !== true) {
     return {
       ...report,
@@ -383,6 +444,7 @@ async function forceNewCluster(
         'highest term, then the highest index. Make sure that the other nodes are stopped and will not restart. ' +
         `Then run: balsa recover --data ${quote(disk.path)} --force-new-cluster --yes` +
         (flags.rootPassword === undefined ? '' : ' --root-password -') +
+        (salvaged === undefined ? '' : ' --allow-lost-log') +
         (incomplete === undefined ? '' : ' --allow-incomplete'),
       done: false,
     }
@@ -391,7 +453,7 @@ async function forceNewCluster(
   const { makeNewCluster } = await import('../../../storage/recovery/new-cluster.ts')
   const { revision, archive } = await makeNewCluster(disk, systemClock({ keepAlive: true }), {
     identity: identity!,
-    log: log!,
+    log: salvaged ?? log!,
     rootPassword: flags.rootHash,
   })
   return {

@@ -99,6 +99,9 @@ function statusColumns(status: ClusterStatus, width: number): Column[] {
   return only(shown)
 }
 
+/** The number of free inodes is shown once it is below this. */
+const FEW_INODES = 10_000
+
 function diskColumns({ nodes }: ClusterStatus): Column[] {
   const bytes = (count: number | undefined) => (count === undefined ? null : formatBytes(count))
   return columnsOf(nodes, {
@@ -117,7 +120,11 @@ function diskColumns({ nodes }: ClusterStatus): Column[] {
     space: (node) => {
       const { disk } = node
       if (disk === null) return { text: isRunning(node) ? 'unknown' : 'unreachable', color: 'bad' }
-      return disk.lowOnSpace ? { text: 'low: no writes', color: 'bad' } : { text: 'ok', color: 'good' }
+      const { freeInodes = Infinity } = disk
+      const inodes = freeInodes < FEW_INODES ? ` (${freeInodes} inodes free)` : ''
+      return disk.lowOnSpace
+        ? { text: `low: no writes${inodes}`, color: 'bad' }
+        : { text: `ok${inodes}`, color: 'good' }
     },
   })
 }

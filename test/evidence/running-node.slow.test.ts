@@ -1,0 +1,62 @@
+// A log cleaner beside running nodes, whose segments have their real size.
+import assert from 'node:assert/strict'
+import { existsSync, readdirSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { describe, it } from 'node:test'
+import { BalsaClient } from '../../src/client/client.ts'
+import { peersOf, type Settings, STABLE_LEADER, startMember } from '../support/live-cluster.ts'
+import { needs } from '../support/needs.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { until } from '../support/until.ts'
+
+describe('running nodes that lose old segments', needs('posix'), () => {
+  for (const finder of ['the scrub', 'a lagging follower'])
+    it(`keep serving when ${finder} finds that`, async () => {
+      const [peers, parent, lines] = [await peersOf(3), temporaryDirectory(), [] as string[]]
+      const scrub: Settings =
+        finder === 'the scrub' ? { scrubIntervalMs: '200', scrubBytesPerSecond: '1GiB' } : {}
+      const settings = { ...STABLE_LEADER, ...scrub, checkpointIntervalMs: '100', logLevel: 'warn' }
+      const start = (id: string) =>
+        startMember({ id, peers, dir: join(parent, id), clusterName: 'test' }, settings, {
+          write: (line) => lines.push(line),
+        })
+      const [n1, n2, n3] = await Promise.all([start('n1'), start('n2'), start('n3')])
+      await using _first = n1
+      await using _second = n2
+      await using client = new BalsaClient({
+        endpoints: [n1.clientAddress, n2.clientAddress],
+        timeoutMs: 30_000,
+      })
+      const fillUpTo = async (segment: string) => {
+        while (!['n1', 'n2'].every((id) => existsSync(join(parent, id, segment))))
+          await client.put('blob', Buffer.alloc(500_000))
+      }
+      await fillUpTo('log-1')
+      await n3.stop()
+      await fillUpTo('log-4')
+      await client.put('color', 'blue')
+      await until('checkpoints', async () =>
+        (await client.status()).nodes.every(
+          (node) => node.id === 'n3' || node.checkpointIndex === node.lastIndex,
+        ),
+      )
+
+      for (const location of ['n1', 'n2'].flatMap((id) =>
+        ['log', 'log-1', 'log-2'].map((it) => join(parent, id, it)),
+      ))
+        for (const file of readdirSync(location))
+          if (file.endsWith('.log')) rmSync(join(location, file), { force: true })
+      const warnings = () =>
+        lines.filter((line) => /old log entries are lost.*Take a backup/.test(line)).length
+      if (finder === 'the scrub') await until('both warnings', () => warnings() === 2)
+      await using restarted = await start('n3')
+      await using reader = new BalsaClient({ endpoints: [restarted.clientAddress] })
+      await until(
+        'the follower',
+        async () => (await reader.get('color', { consistency: 'stale' }))?.text() === 'blue',
+      )
+      assert.ok(warnings() >= 1)
+      await client.put('color', 'green')
+      assert.equal((await client.status()).nodes.filter(({ lastIndex }) => lastIndex).length, 3)
+    })
+})
