@@ -452,11 +452,16 @@ export class OlderCopyError extends StopError {
   readonly retired: boolean
   /** @internal True if this directory holds a second cluster, whose writes exist nowhere else. */
   readonly displaced: boolean
-  /** The message without the suggested command. */
+  /** The message without the general advice at its end. */
   readonly finding: string
 
   constructor(finding: string, options: OlderCopyOptions = {}) {
-    super(`${finding} Run \`balsa recover --data DIR\` to see what to do.`, options)
+    // Not part of the finding, so that it is also shown for a verdict that an earlier release has recorded.
+    const alternative = options.displaced
+      ? ' If it is instead a separate cluster at a reused peer address, keep its directory: give it another peer ' +
+        'address or remove that member from the other cluster, delete the `verdict` file in the directory, and start it.'
+      : ''
+    super(`${finding}${alternative} Run \`balsa recover --data DIR\` to see what to do.`, options)
     this.finding = finding
     this.leftBehind = options.leftBehind ?? false
     this.retired = options.retired ?? false

@@ -210,12 +210,13 @@ export function assembleNode(config: NodeConfig, loaded: LoadedReplica, env: Env
 function wireReplica(config: NodeConfig, loaded: LoadedReplica, env: Environment): ConnectedReplica {
   const { clientAddress, instruments, mainClock = env.clock } = env
   const { featureLevel, logger, onError, randomBytes, scheduler, seed } = env
-  const { clusterId, incarnation } = loaded.directory.identity
+  const { clusterId, clusterName, incarnation } = loaded.directory.identity
   const channels = new PeerChannels(loaded.members, env.openChannel, env.clock)
   const transport = new StreamTransport({
     ...instruments?.transportOptions,
     self: { id: config.id, incarnation, clientAddress },
     clusterId,
+    clusterName,
     electionMs: config.electionMs,
     logger,
     dial: env.dial,

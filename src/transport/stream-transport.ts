@@ -26,6 +26,8 @@ export interface TransportOptions {
   readonly dial: PeerDial
   /** A hash of the cluster's name and its initial members. */
   readonly clusterId: Uint8Array
+  /** Default: not reported to other nodes. */
+  readonly clusterName?: string
   /** The other nodes and their peer addresses (`host:port`). */
   readonly peers: ReadonlyMap<NodeId, string>
   /** The election timeout, in milliseconds. Determines how quickly a lost peer must be detected and reconnected. */
@@ -78,6 +80,7 @@ export class StreamTransport implements Transport {
     this.#self = Object.freeze({
       ...options.self,
       clusterId: options.clusterId,
+      clusterName: options.clusterName,
       protocol: options.protocol ?? PEER_PROTOCOL,
       features: options.features ?? FEATURES,
     })

@@ -36,6 +36,8 @@ export interface Peer extends PeerIdentity, Greeting {
 export interface ForeignNode extends Pick<PeerIdentity, 'id' | 'clientAddress'> {
   /** The same as this node's if only their lineages differ. */
   readonly clusterId: Uint8Array
+  /** Undefined if it has not reported one, like nodes up to release 0.6.0. */
+  readonly clusterName?: string | undefined
   /** True if it knows a leader and is connected to a majority. */
   readonly inMajority: boolean
   /** True if its cluster has a member with this node's id. */

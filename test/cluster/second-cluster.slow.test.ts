@@ -145,6 +145,13 @@ describe('the leftover majority of an old cluster', { concurrency: 3 }, () => {
       await assertUndisturbed(site)
     })
 
+  it('does not stop a new cluster with another name', async () => {
+    await using site = await grown()
+    await site.wipe('n1')
+    await site.start('n1', { clusterName: 'billing' })
+    await assertUndisturbed(site)
+  })
+
   it('does not stop a new cluster that has grown, even once it has shrunk again', async () => {
     await using site = await grown()
     await site.kill('n2', 'n3')

@@ -156,6 +156,7 @@ describe('frames between nodes', () => {
       protocolMin: uint32,
       protocolMax: uint32,
       clusterId: bytes,
+      clusterName: fc.option(text, { nil: undefined }),
       from: text,
       incarnation: uint,
       to: text,

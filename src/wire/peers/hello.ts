@@ -73,6 +73,8 @@ export interface Hello {
   readonly holdsLevel?: boolean | undefined
   /** True if a restore created its data directory. */
   readonly restored?: boolean | undefined
+  /** Undefined up to release 0.6.0. */
+  readonly clusterName?: string | undefined
 }
 
 /** The members with their peer addresses, where recorded. */
@@ -133,6 +135,7 @@ export const hello: MessageType<Hello> = message<Hello>({
   indexBytes: [24, unlessZero(uint)],
   holdsLevel: [25, unlessZero(bool)],
   restored: [26, unlessZero(bool)],
+  clusterName: [27, optional(string)],
 })
 
 const firstFrame = message<{ readonly hello: Hello | undefined }>({ hello: [1, optional(hello)] })
