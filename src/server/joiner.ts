@@ -21,7 +21,7 @@ import { Lineage } from '../kv/history/lineage.ts'
 import type { Standing } from '../replica/replica.ts'
 import { type ClusterToJoin, clusterToJoin, type DirectoryIdentity } from '../storage/identity.ts'
 import { memberChange, type MemberChangeRequest, type MembersResponse } from '../wire/admin/members.ts'
-import { isSameCluster } from '../wire/admin/kinship.ts'
+import { isSame, isSameCluster } from '../wire/admin/kinship.ts'
 import type { ClusterRef } from '../wire/types.ts'
 import {
   discoveryAction,
@@ -95,6 +95,8 @@ export class Joiner {
   /** The reported addresses, each with the cluster that has reported it. */
   readonly #learned = new Map<string, ClusterRef>()
   #hasSeenCluster = false
+  /** The node's lineage when it last ran in this process. A damaged state can no longer be asked for it. */
+  #lineage = Lineage.NONE
   /** What has been logged since the last success, so that a long wait does not fill the log. */
   readonly #logged = new Set<string>()
   #stopped = false
@@ -141,10 +143,16 @@ export class Joiner {
     }
   }
 
-  /** Resolves to the reason why the other nodes are not a majority with a leader, or to undefined if they are. */
-  async checkMajority(): Promise<string | undefined> {
+  /**
+   * Resolves to the reason why the other nodes are not a majority with a leader, or to undefined if they are.
+   *
+   * @param clusterId that of the node's data, if known. An address in `--join` may have passed to another cluster.
+   */
+  async checkMajority(clusterId?: Uint8Array): Promise<string | undefined> {
     const found = await this.#lookUp()
     if (found instanceof Error) return found.message
+    if (clusterId !== undefined && !isSame(clusterId, found.clusterId)) return OTHER_CLUSTER
+    if (this.#lineage.compare(found.lineage) === 'different') return OTHER_CLUSTER
     // A leader that has just lost its majority with this node responds until its election timeout.
     return hasMajorityWithout(this.#config.id, found.members)
       ? undefined
@@ -152,9 +160,9 @@ export class Joiner {
   }
 
   /** Resolves to true once the other nodes are a majority with a leader, or to false if `stop` is called first. */
-  async awaitMajority(): Promise<boolean> {
+  async awaitMajority(clusterId?: Uint8Array): Promise<boolean> {
     while (!this.#stopped) {
-      const reason = await this.checkMajority()
+      const reason = await this.checkMajority(clusterId)
       if (reason === undefined) return !this.#stopped
       const message = 'the damaged data stays in place until the other nodes have a leader: if they are lost'
       this.#log('warn', `${message}, restore a backup or see \`balsa help recover\``, reason)
@@ -186,6 +194,7 @@ export class Joiner {
     let promotable: Promise<void>
     node.onPromotable?.(() => wake())
     for (; !this.#stopped && !node.standing().isStopping; await waitAtMost(clock, RETRY_MS, promotable)) {
+      this.#lineage = node.standing().lineage
       // Created first, because the node may catch up while a refusal is on its way.
       promotable = new Promise((resolve) => (wake = resolve))
       if (clock.now() - outsideSince < removeAfterMs) {
