@@ -32,6 +32,8 @@ const OTHER_CALLS_EVERY = 7
 const CALL_TIMEOUT_MS = 5000
 
 const DIR_PREFIX = 'balsa-warm-up-'
+/** `mkdtemp` appends six characters. */
+const DIR_NAME = new RegExp(`^${DIR_PREFIX}[A-Za-z0-9]{6}$`)
 
 /** A warm-up directory older than this is considered abandoned, in milliseconds. */
 const ABANDONED_MS = 3_600_000
@@ -116,13 +118,15 @@ async function run(deps: WarmUpDeps, isDone: () => boolean): Promise<void> {
   }
 }
 
-/** Removes the directories of processes that were killed during their warm-up. */
-async function removeAbandoned(tempDir: string): Promise<void> {
+/** Removes the directories of processes that were killed during their warm-up. Others use this directory too. */
+export async function removeAbandoned(tempDir: string): Promise<void> {
   const names = await readdir(tempDir).catch(() => [])
-  for (const name of names.filter((each) => each.startsWith(DIR_PREFIX))) {
+  for (const name of names.filter((each) => DIR_NAME.test(each))) {
     const dir = join(tempDir, name)
     try {
-      if ((await lstat(dir)).mtimeMs < Date.now() - ABANDONED_MS) await rm(dir, { recursive: true })
+      const stats = await lstat(dir)
+      if (!stats.isDirectory() || stats.mtimeMs >= Date.now() - ABANDONED_MS) continue
+      if ((await readdir(dir)).every((id) => /^n[12]$/.test(id))) await rm(dir, { recursive: true })
     } catch {
       // It is already gone, or belongs to another user.
     }

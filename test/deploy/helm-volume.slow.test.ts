@@ -26,7 +26,8 @@ describe("the chart's pods", needs(program('helm')), () => {
 
   it('start the old data if a job was interrupted, and delete what it had built', async () => {
     await using release = await Release.create('balsa-0')
-    for (const name of ['balsa.staging', 'balsa.staged-1']) fs.mkdirSync(release.path('balsa-0', name))
+    for (const name of ['balsa.staging', `balsa.staged-${'1'.repeat(32)}`])
+      fs.mkdirSync(release.path('balsa-0', name))
     await release.start('balsa-0')
     assert.deepEqual(release.directories('balsa-0'), ['balsa'])
   })

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { randomUUID } from 'node:crypto'
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
@@ -75,10 +76,11 @@ describe('a directory as an object store', () => {
       [0, 0],
     )
     const unfinished = join(store.location, 'a', '.unfinished')
-    for (const name of ['old', 'growing']) writeFileSync(join(unfinished, name), '')
-    utimesSync(join(unfinished, 'old'), 1, 1)
+    const [old, growing] = [randomUUID(), randomUUID()]
+    for (const name of [old, growing]) writeFileSync(join(unfinished, name), '')
+    utimesSync(join(unfinished, old), 1, 1)
     await store.put('a/c', [])
-    assert.deepEqual(readdirSync(unfinished), ['growing'])
+    assert.deepEqual(readdirSync(unfinished), [growing])
     await refused(store.put('a/b/c', []), 'INVALID_ARGUMENT', /Part of the path is a file/)
   })
 })

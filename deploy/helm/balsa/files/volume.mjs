@@ -66,9 +66,12 @@ function rename(from, to) {
 
 /** Deletes what interrupted or replaced tasks have built. No node has ever run on it. */
 function removeUncommitted(finished) {
-  for (const path of fs.readdirSync(volume).map((name) => join(volume, name)))
-    if (path === staging || (path.startsWith(stagedFor('')) && path !== stagedFor(finished?.cluster)))
-      remove(path)
+  remove(staging)
+  for (const name of fs.readdirSync(volume)) {
+    // Only exact names, because an operator may have made a copy.
+    const cluster = /[\da-f]{32}$/.exec(name)?.[0]
+    if (cluster !== undefined && cluster !== finished?.cluster) remove(stagedFor(cluster))
+  }
 }
 
 // ---- Before a node starts ----

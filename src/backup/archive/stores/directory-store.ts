@@ -12,6 +12,9 @@ import { open } from '../../../workarounds/file-handles.ts'
 /** Files are written to this subdirectory and moved up once complete. */
 const UNFINISHED_DIR = '.unfinished'
 
+/** The names that `randomUUID` returns. Anything else in that subdirectory is someone else's. */
+const UNFINISHED_NAME = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/
+
 /** An unfinished file that has not grown for this long was left behind by a crash. */
 const ABANDONED_MS = 3_600_000
 
@@ -147,6 +150,7 @@ async function syncDirIfSupported(path: string): Promise<void> {
 async function removeAbandoned(newFile: string): Promise<void> {
   const { mtimeMs: nowMs } = await stat(newFile)
   for (const name of await readdir(dirname(newFile))) {
+    if (!UNFINISHED_NAME.test(name)) continue
     const path = join(dirname(newFile), name)
     if (nowMs - (await stat(path)).mtimeMs > ABANDONED_MS) await rm(path)
   }
