@@ -1,4 +1,4 @@
-import { DamagedDataError } from '../../common/errors.ts'
+import { StopError } from '../../common/errors.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'
 import { checkSeal, damaged, numberedKey, Prefix } from '../layout.ts'
 import type { StateReader } from '../types.ts'
@@ -91,7 +91,8 @@ export class Rows {
       const change = find(this.#last.reader, location)
       if (!change.isDeletion && change.computeChecksum() === checksum) return change.value!
     } catch (error) {
-      throw error instanceof DamagedDataError ? error : damaged(storeKey, 'it cannot be decoded', error)
+      // A read that failed says nothing about the row.
+      throw error instanceof StopError ? error : damaged(storeKey, 'it cannot be decoded', error)
     }
     throw damaged(storeKey, "a change's checksum does not match")
   }
