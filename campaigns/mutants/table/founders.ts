@@ -27,6 +27,19 @@ export const FOUNDERS: readonly Mutant[] = [
     caughtBy: tests('cluster/second-cluster.slow'),
   },
   {
+    name: 'founder-stopped-by-other-name',
+    mistake:
+      'A cluster with another name stops a single node that has the former address of one of its members',
+    edits: [
+      {
+        file: 'src/replica/peers/displacement.ts',
+        find: `if (facts.hasOtherName) return false`,
+        replace: ``,
+      },
+    ],
+    caughtBy: tests('evidence/other-clusters'),
+  },
+  {
     name: 'founders-outvote-restored-node',
     mistake:
       'Empty founders take a restored node for proof that the cluster has formed, and elect each other',
