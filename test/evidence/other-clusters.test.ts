@@ -95,7 +95,7 @@ async function isSetAside(repair: Repair): Promise<boolean> {
       status: () => Promise.reject(new UnavailableError('down')),
     },
     identify: async () => ({
-      ...cluster,
+      clusterId: cluster.clusterId,
       nodeId: 'n2',
       leader: { id: 'n2', clientAddress: 'n2:1', term: 1 },
     }),
