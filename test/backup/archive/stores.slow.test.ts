@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { createHash } from 'node:crypto'
+import { createHash, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { closeSync, openSync, readdirSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import { createServer, type RequestListener } from 'node:http'
@@ -75,10 +75,11 @@ describe('a directory as an object store', () => {
       [0, 0],
     )
     const unfinished = join(store.location, 'a', '.unfinished')
-    for (const name of ['old', 'growing']) writeFileSync(join(unfinished, name), '')
-    utimesSync(join(unfinished, 'old'), 1, 1)
+    const [old, growing] = [randomUUID(), randomUUID()]
+    for (const name of [old, growing]) writeFileSync(join(unfinished, name), '')
+    utimesSync(join(unfinished, old), 1, 1)
     await store.put('a/c', [])
-    assert.deepEqual(readdirSync(unfinished), ['growing'])
+    assert.deepEqual(readdirSync(unfinished), [growing])
     await refused(store.put('a/b/c', []), 'INVALID_ARGUMENT', /Part of the path is a file/)
   })
 })
