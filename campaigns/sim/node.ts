@@ -184,7 +184,8 @@ export class SimulatedNode {
         trace.wrote(id, database, changes)
         if (database.startsWith('log') && !this.onOlderCopy)
           world.invariants?.logWritten(id, changes, durable)
-        world.stored?.written(id, database, changes, this.disk.rows(database))
+        if (database.startsWith('state-'))
+          world.stored?.written(id, database, changes, this.disk.rows(database))
       },
       traced: (what) => trace.note(id, () => what),
       crashed: () => {
@@ -483,6 +484,7 @@ export class SimulatedNode {
     })
     if (loaded === undefined) return
     if (loaded.loadedFrom === 'summaries') this.#world.stored?.count('starts from summaries', 1)
+    if (loaded.recovered.lost) this.#world.stored?.count('starts without old segments', 1)
     if (loaded.loadedFrom === 'stale summaries')
       this.#world.broken('stored rows', `the summaries of ${this.id} do not match its rows`)
     if (!this.onOlderCopy) invariants?.started(this.id, loaded.recovered, loaded.machine.applied.index)

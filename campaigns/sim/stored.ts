@@ -40,7 +40,6 @@ export class StoredStates {
 
   /** A batch was written to a node's state on disk, which now has these rows. */
   written(id: NodeId, database: string, changes: readonly Change[], rows: Rows): void {
-    if (!database.startsWith('state-')) return
     const name = `${database} of ${id}`
     this.#countMoved(name, changes)
     if (!changes.some(([key]) => key === META)) return

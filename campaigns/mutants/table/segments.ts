@@ -184,4 +184,16 @@ export const SEGMENTS: readonly Mutant[] = [
     ],
     caughtBy: tests('evidence/data-directory.slow'),
   },
+  {
+    name: 'lost-segment-stops-running-node',
+    mistake: 'A running node stops when it reads an old segment that is lost',
+    edits: [
+      {
+        file: 'src/replica/state/log-repair.ts',
+        find: 'if (files === undefined || ',
+        replace: 'if (files !== undefined || ',
+      },
+    ],
+    caughtBy: tests('evidence/running-node.slow'),
+  },
 ]

@@ -4,6 +4,8 @@ import { decodeState } from '../../../src/storage/log/log-records.ts'
 import { segmentName, segmentsIn } from '../../../src/storage/log/segment-files.ts'
 import type { SimulatedDisk } from '../engine/disk.ts'
 import type { Fault, Undo } from './fault.ts'
+import { stopErrorOf } from '../../../src/replica/driver.ts'
+import type { Replica } from '../../../src/replica/replica.ts'
 
 const [STATE, EXTENTS, META] = ['\0', '\0\0', String.fromCharCode(Prefix.Meta)]
 
@@ -24,12 +26,21 @@ export const LOST_SEGMENTS: Fault = {
       const crashes = rng.chance(0.4)
       const names = oldSegments(node.disk, crashes).filter(() => rng.chance(0.7))
       for (const name of names) node.disk.lose(name, rng.chance(0.5))
-      return names.length > 0 && crashes && node.crash(rng.chance(0.5))
+      if (names.length > 0 && crashes) return node.crash(rng.chance(0.5))
+      if (rng.chance(0.6)) scrubLog(node.replica!)
+      return false
     })
     return () => {
       for (const node of crashed) node.start()
     }
   },
+}
+
+/** The part of a scrub that a disk without files allows. It must find nothing else, whatever the log does meanwhile. */
+function scrubLog(replica: Replica): void {
+  replica
+    .verifyLog(async () => {})
+    .catch((error: unknown) => replica.isStopping || replica.fail(stopErrorOf(error)))
 }
 
 /** @param mayEndAtCheckpoint a running node reads the checkpoint's entry if it has to truncate the next one */
