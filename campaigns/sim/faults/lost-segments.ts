@@ -1,6 +1,6 @@
 import { decodeMeta, Prefix } from '../../../src/kv/layout.ts'
 import { decodeChecked } from '../../../src/storage/checked-file.ts'
-import { decodeState } from '../../../src/storage/log/log-records.ts'
+import { stateIn } from '../../../src/storage/log/log-records.ts'
 import { segmentName, segmentsIn } from '../../../src/storage/log/segment-files.ts'
 import type { SimulatedDisk } from '../engine/disk.ts'
 import type { Fault, Undo } from './fault.ts'
@@ -50,7 +50,7 @@ function oldSegments(disk: SimulatedDisk, mayEndAtCheckpoint: boolean): string[]
   const record = active?.get(EXTENTS)
   if (record === undefined) return []
   const { extents } = decodeChecked(record) as { extents: [segment: number, firstIndex: number][] }
-  const { stateDirectory } = decodeState(active!.get(STATE)!, '')
+  const { stateDirectory } = stateIn(active!.get(STATE)!, '')
   const meta = disk.databaseNames.includes(stateDirectory) ? disk.rows(stateDirectory).get(META) : undefined
   const limit = meta === undefined ? 0 : decodeMeta(meta).applied.index + Number(mayEndAtCheckpoint)
   const needed = extents

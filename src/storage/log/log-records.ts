@@ -70,11 +70,11 @@ export function stripChecksum(value: Uint8Array): Uint8Array | undefined {
 /** Reads the log's state. Returns undefined if there is none, and throws DamagedDataError if it is corrupt. */
 export function readState(database: Database, path: string): LogState | undefined {
   const value = database.getSync(STATE_KEY)
-  return value && decodeState(value, path)
+  return value && stateIn(value, path)
 }
 
 /** Throws DamagedDataError if the record is corrupt. */
-export function decodeState(value: Uint8Array, path: string): LogState {
+export function stateIn(value: Uint8Array, path: string): LogState {
   const encoded = stripChecksum(value)
   if (encoded === undefined)
     throw damaged(`The log in ${path}: the checksum of its state record does not match`)

@@ -3,7 +3,7 @@ import { damaged, orDamage } from '../disk-failure.ts'
 import type { Database, DatabaseBatch, Disk, Pace, Row } from '../disk.ts'
 import { type Extent, extentsAfter, type Placement } from './extents.ts'
 import type { EntryRecords } from './log-reader.ts'
-import { decodeState, EXTENTS_KEY, readState, STATE_KEY } from './log-records.ts'
+import { stateIn, EXTENTS_KEY, readState, STATE_KEY } from './log-records.ts'
 import { assertCatalogIsCurrent, wasNeverWritten } from './segment-evidence.ts'
 import {
   CATALOG_FILE,
@@ -240,7 +240,7 @@ export class Segments implements SegmentSource {
     // The batch may move from the write-ahead file to a table during an attempt.
     for (let attempt = 0; attempt < MAX_READ_ATTEMPTS; attempt++) {
       const [row] = await this.#disk.readDatabase(name, { key: STATE_KEY, pace })
-      if (row !== undefined && decodeState(row[1], path).batchNumber >= batchNumber) return
+      if (row !== undefined && stateIn(row[1], path).batchNumber >= batchNumber) return
     }
     throw damaged(`${path}/${name} has lost its end, with batch ${batchNumber}`)
   }
