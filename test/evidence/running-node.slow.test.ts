@@ -1,13 +1,14 @@
-// A log cleaner beside running nodes, whose segments have their real size.
+// The cases of data-directory.slow.test.ts that need running nodes.
 import assert from 'node:assert/strict'
 import { existsSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { BalsaClient } from '../../src/client/client.ts'
-import { peersOf, type Settings, STABLE_LEADER, startMember } from '../support/live-cluster.ts'
+import { peersOf, type Settings, STABLE_LEADER, startLiveNode, startMember } from '../support/live-cluster.ts'
 import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
+import { balsa } from '../cli/support/balsa.ts'
 
 describe('running nodes that lose old segments', needs('posix'), () => {
   for (const finder of ['the scrub', 'a lagging follower'])
@@ -59,4 +60,32 @@ describe('running nodes that lose old segments', needs('posix'), () => {
       await client.put('color', 'green')
       assert.equal((await client.status()).nodes.filter(({ lastIndex }) => lastIndex).length, 3)
     })
+})
+
+describe('a state that is rebuilt from another node', () => {
+  it('is not taken from a cluster that only has the same name and ids', async () => {
+    const data = temporaryDirectory()
+    {
+      await using own = await startLiveNode({ data, logKeepBytes: '0', checkpointIntervalMs: '100' })
+      await using client = new BalsaClient({ endpoints: [own.clientAddress] })
+      await until('a trimmed log', async () => {
+        await client.put('key', 'own')
+        return (await client.status()).nodes[0]!.firstIndex! > 1
+      })
+    }
+    await using stranger = await startLiveNode()
+    const before = readdirSync(data)
+    const result = await balsa(
+      'recover',
+      '--data',
+      data,
+      '--rebuild',
+      '--yes',
+      '--endpoints',
+      stranger.clientAddress,
+    )
+    assert.match(result.errors, /another cluster with the same name/)
+    assert.equal(result.exitCode, 2)
+    assert.deepEqual(readdirSync(data), before)
+  })
 })

@@ -29,3 +29,22 @@ export async function readDatabase(directory: string, { key: only, pace }: ReadO
   }
   return rows
 }
+
+/**
+ * Returns some version of a record in a closed database that may be damaged, or undefined if the damage comes first.
+ *
+ * @param skipPrefix the tables whose keys all start with this byte are not read
+ */
+export async function salvageRecord(
+  directory: string,
+  wanted: Uint8Array,
+  skipPrefix: number,
+): Promise<Uint8Array | undefined> {
+  let newest: Version | undefined
+  const onChange = (key: Buffer, value: Buffer | undefined, sequence: number): void => {
+    if (key.equals(wanted) && sequence > (newest?.sequence ?? -1))
+      newest = { key, sequence, value: value && Buffer.from(value) }
+  }
+  await verifyDatabase(directory, { onChange, skipPrefix }).catch(() => {})
+  return newest?.value
+}

@@ -1,7 +1,11 @@
+import { join } from 'node:path'
 import type { Clock } from '../../common/clock.ts'
-import { UnavailableError } from '../../common/errors.ts'
+import { ConfigurationError, UnavailableError } from '../../common/errors.ts'
+import { Lineage } from '../../kv/history/lineage.ts'
+import { decodeMeta, META_KEY, Prefix } from '../../kv/layout.ts'
 import type { HardState, LogPosition } from '../../raft/types.ts'
-import { damaged } from '../disk-failure.ts'
+import { damaged, orDamage } from '../disk-failure.ts'
+import { salvageRecord } from '../leveldb/read.ts'
 import { LevelStateStore } from '../state/level-state-store.ts'
 import type { LogStore, RecoveredLog } from '../log/log-store.ts'
 import type { NodeDisk } from '../node-disk.ts'
@@ -46,8 +50,8 @@ export async function rebuildFromLog(
  * entry that this node acknowledged up to that point. The vote is kept, and the term never decreases.
  *
  * Returns the name under which the damaged state is kept. Throws SnapshotError if the received state is incomplete,
- * and UnavailableError if it is older than the start of the log. Rethrows errors from `state.chunks`. In all these
- * cases, nothing has changed.
+ * UnavailableError if it is older than the start of the log, and ConfigurationError if it is another cluster's. Rethrows
+ * errors from `state.chunks`. In all these cases, nothing has changed.
  */
 export async function rebuildFromPeer(
   disk: NodeDisk,
@@ -64,6 +68,7 @@ export async function rebuildFromPeer(
     summaries: SUMMARY_SETTINGS,
   })
   try {
+    await assertSameLineage(disk, recovered.stateDirectory, state.meta)
     for await (const chunk of state.chunks) await builder.add(chunk)
     assertNotBehind(builder.meta.position, recovered, disk.path)
     await builder.finish()
@@ -86,6 +91,17 @@ export async function rebuildFromPeer(
   await store.append([{ id: 1, hardState, reset, entries: [] }])
   store.writeMark()
   return disk.setAside(recovered.stateDirectory)
+}
+
+/** Clusters with the same name and founders have the same id. If the damage hides the lineage, only that id was compared. */
+async function assertSameLineage(disk: NodeDisk, name: string, meta: Uint8Array): Promise<void> {
+  const record = await salvageRecord(join(disk.path, name), META_KEY, Prefix.Row)
+  const own = record && (await orDamage(Promise.resolve(record).then((it) => decodeMeta(it).lineage)))
+  if (!(own instanceof Lineage) || own.compare(decodeMeta(meta).lineage.encoded) !== 'different') return
+  throw new ConfigurationError(
+    `The received state is from another cluster with the same name and node ids as that of ${disk.path}. ` +
+      'Set --endpoints to nodes of its own cluster.',
+  )
 }
 
 function assertNotBehind(position: LogPosition, { boundary }: RecoveredLog, path: string): void {
