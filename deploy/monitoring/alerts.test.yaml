@@ -280,6 +280,21 @@ tests:
               summary: n1 cannot get the keys of a token issuer
               description: Logins may fail, and withdrawn keys stay trusted. Run `balsa status` for the cause.
 
+  - name: a clock differs
+    interval: 1m
+    input_series:
+      - series: balsa_condition{job="balsa",instance="n1",kind="clock"}
+        values: 0 1x10
+    alert_rule_test:
+      - { alertname: BalsaClockDiffers, eval_time: 4m, exp_alerts: [] }
+      - alertname: BalsaClockDiffers
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: balsa, instance: n1, kind: clock }
+            exp_annotations:
+              summary: The clock of n1 differs from the other nodes
+              description: Tokens may be refused, and changes misdated. Synchronize the clocks of all nodes.
+
   - name: a self-repairing node has no valid login
     interval: 1m
     input_series:

@@ -128,6 +128,14 @@ groups:
           summary: 'The archive of {{ $labels.job }} is failing or lagging'
           description: Recent changes cannot be restored. Run `balsa archive status` for details.
 
+      - alert: BalsaClockDiffers
+        expr: balsa_condition{kind="clock"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The clock of {{ $labels.instance }} differs from the other nodes'
+          description: Tokens may be refused, and changes misdated. Synchronize the clocks of all nodes.
+
       - alert: BalsaIssuerKeysStale
         expr: balsa_condition{kind="issuer"} == 1
         for: 5m

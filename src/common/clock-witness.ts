@@ -14,19 +14,27 @@ export interface TimeBounds {
   /** It is at least this late, if any of the readings was right. 0 if they cover less than the probation. */
   readonly earliestMs: number
   readonly latestMs: number
+  /**
+   * The clocks of a majority of the voters have passed this time. 0 while too few of them are known, as just after an
+   * election. It may only delay what this node's own clock allows.
+   */
+  readonly majorityMs: number
 }
 
 /**
- * Compares the wall clock with the monotonic one, so that nothing is deleted for good because of one reading. Whatever
- * only refuses, such as the expiry of a token, reads the wall clock directly.
+ * Compares the wall clock with the monotonic one and with other nodes, so that nothing is deleted for good because of
+ * one reading, or one clock. Whatever only refuses, such as the expiry of a token, reads the wall clock directly.
  */
 export class ClockWitness {
   readonly #clock: Clock
+  readonly #majorityAt: (nowMs: number) => number
   /** The periods between jumps, oldest first. `offsetMs` is the wall clock minus the monotonic one. */
   readonly #periods: { readonly since: number; until: number; offsetMs: number }[] = []
 
-  constructor(clock: Clock) {
+  /** @param majorityAt returns `majorityMs` for a reading of this clock. Default: there are no other voters. */
+  constructor(clock: Clock, majorityAt = (nowMs: number): number => nowMs) {
     this.#clock = clock
+    this.#majorityAt = majorityAt
   }
 
   /** Takes a reading, and returns it. Call it regularly for as long as `bounds` may be needed. */
@@ -56,6 +64,7 @@ export class ClockWitness {
       nowMs,
       earliestMs: first < 0 ? 0 : Math.min(...lowerBounds),
       latestMs: Math.max(...times),
+      majorityMs: this.#majorityAt(nowMs),
     }
   }
 }

@@ -137,6 +137,13 @@ const ROWS = {
     text: ({ follow }) => describeStandby(follow),
     effect: 'A promotion would lose recent changes.',
   },
+  clock: {
+    shownIn: 'conditions',
+    text: ({ offsetMs }) =>
+      `its clock is ${formatOffset(Math.abs(offsetMs))} ${offsetMs > 0 ? 'ahead of' : 'behind'} the other nodes' clocks`,
+    effect: 'The node misjudges when tokens expire, and misdates changes while it leads.',
+    remedy: 'Check the time of day on all nodes, and synchronize their clocks with NTP.',
+  },
   certificate: {
     shownIn: 'conditions',
     hasOwnField: true,
@@ -268,6 +275,11 @@ function describeAlarm(alarm: Finding<'alarm'>): string {
   if (wrong === 'own') return `${summary}: this node's state is damaged`
   if (wrong === 'others') return `${summary}: a majority agrees with this node, so their state is damaged`
   return `${summary}: cannot determine which state is damaged`
+}
+
+function formatOffset(ms: number): string {
+  const days = ms / 86_400_000
+  return days < 2 ? formatElapsed(ms) : `${Math.round(days)} days`
 }
 
 function describeStrayEndpoint({ endpoint, nodeId, clusterName }: Finding<'stray endpoint'>): string {

@@ -38,6 +38,8 @@ interface Facts {
   'rate limit': { client: string }
   archive: { archive: ArchiveProgress }
   standby: { follow: FollowProgress }
+  /** `offsetMs` is positive if the node's clock is ahead of the majority's. */
+  clock: { offsetMs: number }
   certificate: { warning: string }
   issuer: { issuer: string; problem: string; hasKeys: boolean }
   'self-repair': { login: 'missing' | 'invalid' | 'notRoot' }

@@ -72,6 +72,8 @@ export interface Heartbeat extends Envelope {
   readonly isBehind?: true
   /** Not part of Raft: the leader's longest recent wait for its disk or for an entry to be applied, if it was long. */
   readonly recentWaitMs?: number
+  /** Not part of Raft, about once per second: the Unix time that the clocks of a majority have passed. */
+  readonly timeOfDayMs?: number
 }
 
 export interface HeartbeatReply extends Envelope {
@@ -87,6 +89,8 @@ export interface HeartbeatReply extends Envelope {
   readonly scannedRevision?: number
   /** Not part of Raft: the sender has not caught up, asks for permission to stop, or is about to stop. */
   readonly condition?: 'behind' | 'stopping' | 'leaving'
+  /** Not part of Raft, in the first reply on a connection and then about once per second: the sender's Unix time. */
+  readonly timeOfDayMs?: number
 }
 
 /** Sent by a follower or learner to find out how far it must apply the log before serving a batch of reads (§6.4). */

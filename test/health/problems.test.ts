@@ -101,6 +101,7 @@ describe('the list of problems', () => {
       alarm: ['balsa_alarm'],
       'two clusters': ['balsa_alarm'],
       certificate: ['balsa_certificate_expiry_timestamp_seconds'],
+      clock: ['balsa_condition{kind="clock"}'],
       issuer: ['balsa_condition{kind="issuer"}'],
       'self-repair': ['balsa_condition{kind="self-repair"}'],
       archive: ['balsa_archive_failing'],

@@ -74,6 +74,7 @@ const SITUATIONS: Readonly<Record<FindingKind, readonly Situation[]>> = {
   'rate limit': [{ view: { rateLimited: 'ann' } }],
   archive: [{ view: { archive }, status: { archive } }],
   standby: [{ view: { follow }, status: { follow } }],
+  clock: [90_000, -1e10].map((offsetMs) => ({ view: { wrongClock: { kind: 'clock', offsetMs } } })),
   certificate: [{ view: { certificates }, status: { certificates } }],
   issuer: [true, false].map((hasKeys) => ({
     view: { issuers: [{ kind: 'issuer', issuer: 'sso', problem: 'HTTP 503', hasKeys }] },

@@ -79,6 +79,7 @@ export class SwarmOperator {
       if (this.#world.isInjectingFaults) continue
       this.#freeDisks(own('disk low'), standby('disk low'))
       this.#unblockRepair(own('connected'), own('disk low'))
+      if (own('clock').length > 0) for (const node of this.#world.nodes) node.skewWallClock(0)
       const isLowOnMemory = own('memory low').length > 0
       if (isLowOnMemory) this.#hasRemedy('room')
       if (standby('memory low').length > 0) this.#hasRemedy('standby')

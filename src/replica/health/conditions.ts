@@ -32,6 +32,7 @@ export interface HealthView {
   readonly slowWriteMs?: number | undefined
   readonly checkpointWaitMs?: number
   readonly slowness?: Finding<'disk slow' | 'link slow'> | undefined
+  readonly wrongClock?: Finding<'clock'> | undefined
   readonly isQuotaRejecting?: boolean
   /** A client that has recently been refused for exceeding its rate limit. */
   readonly rateLimited?: string | undefined
@@ -81,6 +82,7 @@ export function findingsOf(view: Omit<HealthView, 'alarm'>): Finding[] {
   if (archive && isArchiveFailing(archive)) findings.push({ kind: 'archive', archive })
   if (follow && (isStandbyFailing(follow) || isStandbyLagging(follow)))
     findings.push({ kind: 'standby', follow })
+  if (view.wrongClock) findings.push(view.wrongClock)
   for (const { warning } of view.certificates ?? [])
     if (warning !== '') findings.push({ kind: 'certificate', warning })
   if (view.issuers) findings.push(...view.issuers)

@@ -6,6 +6,7 @@ import { ownEntry, type PendingWrite } from '../pending.ts'
 import type { SpaceGuard } from '../health/disk-space.ts'
 import type { CompactionSchedule } from '../state/compaction-schedule.ts'
 import type { FastWrites } from '../writes/fast-writes.ts'
+import type { PeerClocks } from './peer-clocks.ts'
 import type { StalenessState } from './staleness.ts'
 
 export interface HeartbeatNotesDeps {
@@ -14,6 +15,7 @@ export interface HeartbeatNotesDeps {
   readonly compaction: Pick<CompactionSchedule, 'hold'>
   readonly raft: Pick<RaftNode, 'commitIndex'>
   readonly lifecycle: LifecycleNotes
+  readonly clocks: Pick<PeerClocks, 'addTo' | 'informed' | 'received'>
 }
 
 /**
@@ -49,7 +51,7 @@ export class LifecycleNotes {
 /**
  * Information outside Raft that a node piggybacks on its heartbeat replies: that its disk is nearly full, the held
  * fast writes that the leader is late in appending, and the revisions that its clients are paging through. The
- * `LifecycleNotes` travel in both directions.
+ * `LifecycleNotes` and the times of `PeerClocks` travel in both directions.
  */
 export class HeartbeatNotes {
   readonly lifecycle: LifecycleNotes
@@ -72,8 +74,9 @@ export class HeartbeatNotes {
 
   /** Attaches this node's notes to the heartbeats and their replies in `messages`. */
   addTo(messages: Message[]): void {
+    const { clocks } = this.#deps
     for (let i = 0; i < messages.length; i++) {
-      const message = messages[i]!
+      let message = messages[i]!
       if (message.type === 'heartbeat' && message.isNews !== true) {
         const fullCommit = this.#deps.raft.commitIndex
         const stopVerdict = this.#deps.lifecycle.verdicts.get(message.to)
@@ -83,10 +86,12 @@ export class HeartbeatNotes {
         const { recentWaitMs } = this.lifecycle
         if (recentWaitMs > 0) messages[i] = { ...(messages[i] as Heartbeat), recentWaitMs }
         if (stopVerdict !== undefined) messages[i] = { ...(messages[i] as Heartbeat), stopVerdict }
+        if (!clocks.informed.has(message.to)) messages[i] = clocks.addTo(messages[i] as Heartbeat)
       }
       if (message.type === 'timeoutNow' && this.lifecycle.isTransferManual)
         messages[i] = { ...message, isManual: true }
       if (message.type !== 'heartbeatReply') continue
+      if (!clocks.informed.has(message.to)) messages[i] = message = clocks.addTo(message)
       const { departure, isBehind } = this.#deps.lifecycle
       const condition = departure ?? (isBehind ? 'behind' : undefined)
       const { lowSpaceBytes } = this.#deps.spaceGuard
@@ -117,6 +122,7 @@ export class HeartbeatNotes {
         lifecycle.isOutOfSpace = message.isOutOfSpace === true
         lifecycle.isLeaderBehind = message.isBehind === true
         lifecycle.leaderWaitMs = message.recentWaitMs ?? 0
+        if (message.timeOfDayMs !== undefined) this.#deps.clocks.received(message, message.timeOfDayMs)
       }
       const commit = message.fullCommit ?? message.leaderCommit
       if (commit > lifecycle.leaderCommit) lifecycle.leaderCommit = commit
@@ -130,9 +136,10 @@ export class HeartbeatNotes {
    * later.
    */
   take(reply: HeartbeatReply): readonly PendingWrite[] {
-    const { from, lowSpaceBytes, held, scannedRevision } = reply
-    const { compaction, lifecycle, spaceGuard } = this.#deps
+    const { from, lowSpaceBytes, held, scannedRevision, timeOfDayMs } = reply
+    const { clocks, compaction, lifecycle, spaceGuard } = this.#deps
     lifecycle.replies.set(from, reply)
+    if (timeOfDayMs !== undefined) clocks.received(reply, timeOfDayMs)
     spaceGuard.peerReported(from, lowSpaceBytes)
     if (scannedRevision !== undefined) compaction.hold(scannedRevision)
     if (held === undefined || spaceGuard.alert) return []

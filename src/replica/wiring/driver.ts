@@ -70,7 +70,14 @@ export function wireDriver(
   const { logWrites, memory, peers, raft, randomBytes, scheduler, servingGuard, snapshotSender } = parts
   const { spaceGuard, state, transport } = parts
   const failed = (error: unknown): void => driver.fail(error)
-  const notes = new HeartbeatNotes({ compaction, fastWrites, lifecycle, raft, spaceGuard })
+  const notes = new HeartbeatNotes({
+    clocks: parts.clocks,
+    compaction,
+    fastWrites,
+    lifecycle,
+    raft,
+    spaceGuard,
+  })
   const trimmer = new LogTrimmer(
     { checkpointer, log, raft, state, snapshots: snapshotSender },
     config.logKeepBytes,

@@ -19,6 +19,7 @@ import { LifecycleNotes } from '../lifecycle/heartbeat-notes.ts'
 import { Departure } from '../lifecycle/departure.ts'
 import { FollowerHealth, impairmentIn, type ImpairmentOf } from '../lifecycle/follower-health.ts'
 import { LeaderPriority } from '../lifecycle/leader-priority.ts'
+import { PeerClocks } from '../lifecycle/peer-clocks.ts'
 import { type LifecycleDeps, Readiness } from '../lifecycle/readiness.ts'
 import { Staleness } from '../lifecycle/staleness.ts'
 import { Store } from '../store.ts'
@@ -76,6 +77,7 @@ interface CoreParts {
   readonly logWrites: Stopwatch
   readonly digests: StateDigests
   readonly notes: LifecycleNotes
+  readonly clocks: PeerClocks
   readonly randomBytes: (count: number) => Uint8Array
   /** True until the node has voted or stored an entry. */
   readonly isEmpty: () => boolean
@@ -132,7 +134,7 @@ export function wireReplica(config: NodeConfig, loaded: LoadedReplica, deps: Rep
 
 function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps): CoreParts {
   const { directory, initial, members, recovered } = loaded
-  const { clock } = deps
+  const { clock, logger } = deps
   const state = { machine: loaded.machine }
   const events = new ReplicaEvents(deps.onError)
   const fastWrites = new FastWrites({
@@ -159,6 +161,9 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
   fastWrites.reconfigured(configurations)
   members.changed(configurations)
   events.reconfigured.subscribe((changed) => members.changed(changed))
+  const notes = new LifecycleNotes()
+  const clocks = new PeerClocks(config.electionMs, { clock, logger, members, notes })
+  events.peerConnected.subscribe(() => clocks.informed.clear())
   return {
     directory,
     members,
@@ -169,7 +174,8 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
     randomBytes: deps.randomBytes ?? randomBytes,
     logWrites: new Stopwatch(clock),
     digests: new StateDigests(),
-    notes: new LifecycleNotes(),
+    notes,
+    clocks,
     isEmpty(): boolean {
       const { lastIndex, term } = raft.view()
       return lastIndex === 0 && term === 0
@@ -235,7 +241,19 @@ function drivenParts(
   config: NodeConfig,
   { restore }: LoadedReplica,
   { clock, logger, scheduler, seed, transport }: ReplicaDeps,
-  { digests, directory, events, fastWrites, logWrites, members, notes, raft, randomBytes, state }: CoreParts,
+  {
+    clocks,
+    digests,
+    directory,
+    events,
+    fastWrites,
+    logWrites,
+    members,
+    notes,
+    raft,
+    randomBytes,
+    state,
+  }: CoreParts,
   { clientAddressOf, historyLimit, memory, peers, servingGuard, spaceGuard }: GuardParts,
 ): DrivenParts {
   const checkpointer = new Checkpointer(state, directory.stateStore, scheduler, {
@@ -255,6 +273,7 @@ function drivenParts(
   const { detailsGuard, driver, watches } = wireDriver(
     {
       clock,
+      clocks,
       digests,
       events,
       fastWrites,
@@ -311,7 +330,7 @@ function drivenParts(
 function lifecycleParts(
   config: NodeConfig,
   deps: ReplicaDeps,
-  { directory, events, logWrites, members, notes, raft, state }: CoreParts,
+  { clocks, directory, events, logWrites, members, notes, raft, state }: CoreParts,
   { clientAddressOf, memory, peers, spaceGuard }: GuardParts,
   { checkpointer, driver, snapshotSender }: DrivenParts,
 ): LifecycleParts {
@@ -381,6 +400,7 @@ function lifecycleParts(
     departure.decide()
     priority.check()
     peers.rivals.check()
+    clocks.check(now, driver.status.role === 'leader')
     readiness.update()
     checkLeases(state.machine.leases.size)
   })

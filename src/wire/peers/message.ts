@@ -92,6 +92,7 @@ function writeMessage(writer: Writer, message: Message): void {
       if (message.stopVerdict !== undefined) writer.bytes(7, Buffer.from(message.stopVerdict))
       if (message.isBehind) writer.optionalBool(8, true)
       if (message.recentWaitMs !== undefined) writer.optionalUint(9, message.recentWaitMs)
+      if (message.timeOfDayMs !== undefined) writer.optionalUint(10, message.timeOfDayMs)
       break
     case 'heartbeatReply':
       writer.optionalUint(1, message.readContext)
@@ -100,6 +101,7 @@ function writeMessage(writer: Writer, message: Message): void {
       for (const command of message.held ?? []) writer.bytes(4, command)
       writer.optionalUint(5, message.scannedRevision ?? 0)
       if (message.condition !== undefined) writer.optionalUint(6, CONDITIONS.indexOf(message.condition))
+      if (message.timeOfDayMs !== undefined) writer.optionalUint(10, message.timeOfDayMs)
       break
     case 'readIndex':
       writer.optionalUint(1, message.context)
@@ -240,11 +242,16 @@ function readBody(envelope: Envelope, field: number, body: Reader): Message {
     }
     case BODY_FIELD.heartbeat: {
       const verdicts: Uint8Array[] = []
+      const numbers = readNumbers(body, 0x3a, verdicts)
       const [leaderCommit, readContext, leaseFrom, isNews, fullCommit, isOutOfSpace, isBehind, recentWaitMs] =
-        readNumbers(body, 0x3a, verdicts)
+        numbers
+      const timeOfDayMs = numbers[8]
       if (isNews !== 0) return { type: 'heartbeat', from, to, term, leaderCommit, readContext, isNews: true }
       const heartbeat = { type: 'heartbeat', from, to, term, leaderCommit, readContext } as const
-      if (leaseFrom + fullCommit + isOutOfSpace + isBehind + recentWaitMs + verdicts.length === 0)
+      if (
+        leaseFrom + fullCommit + isOutOfSpace + isBehind + recentWaitMs + timeOfDayMs + verdicts.length ===
+        0
+      )
         return heartbeat
       return {
         ...heartbeat,
@@ -253,6 +260,7 @@ function readBody(envelope: Envelope, field: number, body: Reader): Message {
         ...(isOutOfSpace > 0 && { isOutOfSpace: true }),
         ...(isBehind > 0 && { isBehind: true }),
         ...(recentWaitMs > 0 && { recentWaitMs }),
+        ...(timeOfDayMs > 0 && { timeOfDayMs }),
         ...(verdicts.length > 0 && { stopVerdict: Buffer.from(verdicts.at(-1)!).toString() }),
       }
     }
@@ -266,9 +274,11 @@ function readBody(envelope: Envelope, field: number, body: Reader): Message {
     }
     default: {
       const held: Uint8Array[] = []
-      const [readContext, lowSpaceBytes, leaseUntil, , scannedRevision, code] = readNumbers(body, 0x22, held)
+      const numbers = readNumbers(body, 0x22, held)
+      const [readContext, lowSpaceBytes, leaseUntil, , scannedRevision, code] = numbers
+      const timeOfDayMs = numbers[8]
       const reply = { type: 'heartbeatReply', from, to, term, readContext } as const
-      if (lowSpaceBytes + leaseUntil + held.length + scannedRevision + code === 0) return reply
+      if (lowSpaceBytes + leaseUntil + held.length + scannedRevision + code + timeOfDayMs === 0) return reply
       const condition = CONDITIONS[code]
       return {
         ...reply,
@@ -277,6 +287,7 @@ function readBody(envelope: Envelope, field: number, body: Reader): Message {
         ...(held.length > 0 && { held }),
         ...(scannedRevision > 0 && { scannedRevision }),
         ...(condition !== undefined && { condition }),
+        ...(timeOfDayMs > 0 && { timeOfDayMs }),
       }
     }
   }
@@ -295,16 +306,14 @@ function readVoteReply(envelope: Envelope, type: RequestVoteReply['type'], body:
   return held.length === 0 ? reply : { ...reply, held }
 }
 
+type Numbers = [number, number, number, number, number, number, number, number, number]
+
 /**
- * Reads varint fields 1 to 6 and 8 of a message. Any commands in the field with the tag `commandsTag` are copied into
+ * Reads varint fields 1 to 6 and 8 to 10 of a message. Any commands in the field with the tag `commandsTag` are copied into
  * `commands`.
  */
-function readNumbers(
-  body: Reader,
-  commandsTag = 0,
-  commands: Uint8Array[] = [],
-): [number, number, number, number, number, number, number, number] {
-  const numbers: [number, number, number, number, number, number, number, number] = [0, 0, 0, 0, 0, 0, 0, 0]
+function readNumbers(body: Reader, commandsTag = 0, commands: Uint8Array[] = []): Numbers {
+  const numbers: Numbers = [0, 0, 0, 0, 0, 0, 0, 0, 0]
   for (let tag = body.tag(); tag !== 0; tag = body.tag()) {
     if (tag === 0x08) numbers[0] = body.uint()
     else if (tag === 0x10) numbers[1] = body.uint()
@@ -314,6 +323,7 @@ function readNumbers(
     else if (tag === 0x30) numbers[5] = body.uint()
     else if (tag === 0x40) numbers[6] = body.uint()
     else if (tag === 0x48) numbers[7] = body.uint()
+    else if (tag === 0x50) numbers[8] = body.uint()
     else if (tag === commandsTag) {
       assertRoom(commands.length, 'commands')
       commands.push(new Uint8Array(body.bytes()))

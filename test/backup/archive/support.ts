@@ -94,7 +94,12 @@ export function writeBase(
 
 /** Applies retention by a clock that is beyond doubt. */
 export async function pruneAt(archive: Archive, nowMs: number, keepMs: number): Promise<void> {
-  await prune(archive, { state: 'steady', nowMs, earliestMs: nowMs, latestMs: nowMs }, 0, keepMs)
+  await prune(
+    archive,
+    { state: 'steady', nowMs, earliestMs: nowMs, latestMs: nowMs, majorityMs: nowMs },
+    0,
+    keepMs,
+  )
 }
 
 export async function assertReads(

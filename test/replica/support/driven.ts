@@ -30,6 +30,13 @@ import type { ReadResponse, ReadRequest } from '../../../src/wire/keys/reads.ts'
 import { SlowLog } from '../../../src/telemetry/slow-log.ts'
 import { Scheduler } from '../../../src/common/scheduler.ts'
 
+/** Leaves the time of day out of heartbeats. */
+export const NO_CLOCKS = {
+  informed: new Set<string>(),
+  addTo: <Sent>(message: Sent) => message,
+  received() {},
+}
+
 export const TICK_MS = 10
 
 const SETTINGS: DriverConfig = {
@@ -256,6 +263,7 @@ export class DriverFixture {
         logWrites: new Stopwatch(this.clock),
         events,
         lifecycle: new LifecycleNotes(),
+        clocks: NO_CLOCKS,
         leaderLookup: (id) => `${id}:7001`,
         snapshotSender: {
           send: async () => undefined,

@@ -13,7 +13,7 @@ import { encodeCommand, encodeSessionChange, withUser } from '../../../src/wire/
 import { WHOLE_RANGE } from '../../../src/wire/keys/range.ts'
 import { fastPut } from './nilext/support.ts'
 import { heartbeat, heartbeatReply, readIndex } from '../../raft/support/messages.ts'
-import { DriverFixture, RecordedRead } from '../support/driven.ts'
+import { DriverFixture, RecordedRead, NO_CLOCKS } from '../support/driven.ts'
 
 const NO_CONFLICT = { conflictIndex: 0, conflictTerm: 0 }
 const THREE = ['n1', 'n2', 'n3']
@@ -83,6 +83,7 @@ describe('a follower', () => {
     const notes = new HeartbeatNotes({
       raft: { commitIndex: 0 },
       lifecycle: new LifecycleNotes(),
+      clocks: NO_CLOCKS,
       spaceGuard: driven.guard,
       fastWrites: driven.fastWrites,
       compaction: { hold() {} },

@@ -22,7 +22,9 @@ for (const operation of ['read', 'write'])
           randomBytes,
           events: { onError: assert.ifError },
           machine: { accessControl, featureLevel: Infinity },
-          wallClock: { bounds: () => ({ state: 'steady', nowMs: 1, earliestMs: 1, latestMs: 1 }) },
+          wallClock: {
+            bounds: () => ({ state: 'steady', nowMs: 1, earliestMs: 1, latestMs: 1, majorityMs: 1 }),
+          },
           status: { leader: 'n2' },
           view: () => ({ leader: 'n2', toReplay: 0 }),
         },
