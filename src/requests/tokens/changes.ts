@@ -44,7 +44,13 @@ export function loggedTokenChange(
   const atMs = timeOfChange(action, machine, bounds)
   switch (action) {
     case 'revokeToken':
-      return revocationOf(token, user, accessControl, atMs, Math.floor(bounds.nowMs))
+      return revocationOf(
+        token,
+        user,
+        accessControl,
+        atMs,
+        Math.floor(Math.max(bounds.nowMs, bounds.majorityMs)),
+      )
     case 'withdrawTokenKey':
       // An unknown id stays out of the log, because it may be a token that was passed by mistake.
       return { ...NO_CHANGE, action, tokens: { atMs, keyId: accessControl.tokenKey(token)?.id } }

@@ -107,6 +107,8 @@ export class TokenSigner {
 
   #retireKeys(): void {
     const { members, replica } = this.#deps
+    // A new leader does not know yet whether its clock is behind, which would shorten the keys' last 30 days.
+    if (replica.wallClock.bounds().majorityMs === 0) return
     const tokens = replica.accessControl.table.tokens!
     for (const { id, node, retiredAtMs } of tokens.keys)
       if (retiredAtMs === 0 && !members.ids.includes(node))

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { inspect } from 'node:util'
 import { ClockWitness, PROBATION_MS } from '../../../src/common/clock-witness.ts'
 import { AccessControl, ROOT } from '../../../src/kv/access/access-control.ts'
-import { applyTokenChange } from '../../../src/kv/access/tokens.ts'
+import { applyTokenChange, NO_TOKENS } from '../../../src/kv/access/tokens.ts'
 import type { Replica } from '../../../src/replica/replica.ts'
 import type { Request } from '../../../src/requests/request.ts'
 import { loggedTokenChange } from '../../../src/requests/tokens/changes.ts'
@@ -19,7 +19,9 @@ const KEYS = [1, 2].map((seed) => signingKeyOf(Buffer.alloc(32, seed)))
 /** A leader whose store was last written at `START`, and whose node has the first key. */
 class Leader {
   readonly clock = Object.assign(new SkewedClock(), { skewMs: START })
-  wallClock = new ClockWitness(this.clock)
+  /** The error of the other voters' clocks, if there are any. */
+  majorityOffsetMs: number | undefined
+  wallClock = this.#newWitness()
   readonly status = { role: 'leader', term: 1 }
   readonly machine = {
     applied: { term: 1 },
@@ -43,7 +45,7 @@ class Leader {
 
   setClock(offsetMs: number, isRestart = false): void {
     this.clock.skewMs = START + offsetMs
-    if (isRestart) this.wallClock = new ClockWitness(this.clock)
+    if (isRestart) this.wallClock = this.#newWitness()
     this.wallClock.sample()
   }
 
@@ -71,6 +73,12 @@ class Leader {
     const next = applyTokenChange(this.machine.accessControl, logged, () => false)
     assert.ok(next instanceof AccessControl)
     this.machine.accessControl = next
+  }
+
+  #newWitness(): ClockWitness {
+    return new ClockWitness(this.clock, (nowMs) =>
+      this.majorityOffsetMs === undefined ? nowMs : START + this.clock.now() + this.majorityOffsetMs,
+    )
   }
 }
 
@@ -100,3 +108,41 @@ for (const isRestart of [false, true])
       assert.deepEqual(leader.kept, [['a', 'b'], 2])
     })
   })
+
+describe('a leader whose steady clock differs from the majority', () => {
+  for (const [who, ownMs, majorityMs] of [
+    ['its own', YEAR_MS, 0],
+    ["the majority's", 0, YEAR_MS],
+  ] as const)
+    it(`drops nothing, and accepts the old kind, while only ${who} is ahead`, () => {
+      const leader = new Leader()
+      const { machine } = leader
+      leader.revoke('a')
+      leader.addKey(1)
+      const { table } = machine.accessControl
+      const tokens = { ...NO_TOKENS, ...table.tokens, acceptsOld: true, oldUntilMs: START + YEAR_MS / 100 }
+      machine.accessControl = new AccessControl({ ...table, tokens })
+      leader.majorityOffsetMs = majorityMs
+      leader.setClock(ownMs)
+      leader.pass(PROBATION_MS)
+      leader.revoke('b', 1)
+      assert.deepEqual(leader.kept, [['a', 'b'], 2])
+      assert.ok(machine.accessControl.table.tokens!.acceptsOld)
+      leader.majorityOffsetMs = YEAR_MS
+      leader.setClock(YEAR_MS)
+      leader.pass(PROBATION_MS)
+      assert.equal(leader.kept[1], 1)
+      assert.ok(!machine.accessControl.table.tokens!.acceptsOld)
+    })
+
+  it('does not shorten the life of a key that it retires while it is behind', () => {
+    const leader = new Leader()
+    leader.majorityOffsetMs = 0
+    leader.setClock(-YEAR_MS)
+    leader.pass(PROBATION_MS)
+    leader.addKey(1)
+    leader.setClock(0)
+    leader.pass(MAX_TOKEN_TTL_MS - PROBATION_MS)
+    assert.equal(leader.kept[1], 2)
+  })
+})
