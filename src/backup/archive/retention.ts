@@ -18,13 +18,20 @@ const NOTICE_TEXT = 'Old objects will be deleted unless the clock turns out to b
  * It does not believe a clock that is new or has jumped ahead. A node that restarts often has no other, so the first
  * leader that has to wait leaves a notice. Later ones believe its time once the cluster has run for the probation, and
  * remove it if their clock says otherwise. Resolves to true if it has left one.
+ *
+ * A steady clock may be wrong too, so it also keeps whatever is needed by the majority's time.
+ *
+ * @param firstSeen the majority's time at which earlier calls first saw each base. This call updates it.
  */
 export async function prune(
   archive: Archive,
-  { nowMs, earliestMs, latestMs }: TimeBounds,
+  { nowMs, earliestMs, latestMs, majorityMs }: TimeBounds,
   clusterTimeMs: number,
   keepMs: number,
+  firstSeen = new Map<string, number>(),
 ): Promise<boolean> {
+  // A mature notice serves only once, and must not be spent while nothing can be deleted.
+  if (majorityMs === 0) return false
   const objects = await archive.store.list(archive.folder)
   const catalog = catalogOf(objects)
   const notices = objects.flatMap(({ name }) => {
@@ -47,8 +54,22 @@ export async function prune(
     const name = posix.join(archive.folder, `expiring-${Math.floor(nowMs)}-${clusterTimeMs}`)
     await archive.store.put(name, [Buffer.from(NOTICE_TEXT)])
   }
-  if (kept !== undefined) await deleteBefore(archive, catalog, kept)
+  noteFirstSeen(firstSeen, catalog, majorityMs)
+  const { bases } = catalog
+  const agreed = Math.max(
+    bases.indexOf(oldestNeededAt(majorityMs)!),
+    // A leader whose clock is ahead dates its bases too late, but none was written after it was first seen.
+    bases.findLastIndex(({ name }) => firstSeen.get(name)! + ORDER_TOLERANCE_MS <= majorityMs - keepMs),
+  )
+  const oldest = kept && bases[Math.min(bases.indexOf(kept), agreed)]
+  if (oldest !== undefined) await deleteBefore(archive, catalog, oldest)
   return needsNotice
+}
+
+function noteFirstSeen(firstSeen: Map<string, number>, { bases }: Catalog, timeMs: number): void {
+  const times = bases.map(({ name }) => [name, firstSeen.get(name) ?? timeMs] as const)
+  firstSeen.clear()
+  for (const [name, seenMs] of times) firstSeen.set(name, seenMs)
 }
 
 /**

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { pino } from 'pino'
 import { Archive } from '../../../src/backup/archive/archive.ts'
+import { prune } from '../../../src/backup/archive/retention.ts'
 import type { ObjectStore } from '../../../src/backup/archive/stores/object-store.ts'
 import type { Archiver } from '../../../src/backup/archive/writer/archiver.ts'
 import { Journal } from '../../../src/backup/archive/writer/journal.ts'
@@ -40,13 +41,17 @@ async function start() {
   const store: ObjectStore = archiveIn(objects, () => hang).store
   let controller = new AbortController()
   let archiver: Archiver
+  /** The error of the other voters' clocks, if there are any. */
+  let majority: number | 'unknown' | undefined
+  const majorityAt = (nowMs: number): number =>
+    majority === undefined ? nowMs : majority === 'unknown' ? 0 : nowMs - clock.skewMs + START + majority
   const node = {
     objects,
     /** Like a restart or a change of leader: the new archiver knows nothing about the clock. */
     restart(): void {
       controller.abort()
       controller = new AbortController()
-      Object.assign(replica, { wallClock: new ClockWitness(clock) })
+      Object.assign(replica, { wallClock: new ClockWitness(clock, majorityAt) })
       archiver = new runtime.Archiver(SETTINGS, journal, controller.signal, {
         ...runtime,
         compression: NO_COMPRESSION,
@@ -58,6 +63,7 @@ async function start() {
       })
     },
     setClock: (offsetMs: number): void => void (clock.skewMs = START + offsetMs),
+    setMajority: (offsetMs: typeof majority): void => void (majority = offsetMs),
     hang: (): void => void (hang = new Promise(() => {})),
     /** Writes, and lets time pass. */
     async work(milliseconds = ROUND_MS): Promise<void> {
@@ -117,6 +123,44 @@ describe('an archive whose clock is wrong for a few seconds', () => {
     await writeBase(archive, 101, 0, undefined, 2)
     await pruneAt(archive, 1_010_000, 500_000)
     assert.equal((await archive.catalog()).bases.length, 3)
+  })
+})
+
+describe('an archive whose leader has a steady clock', () => {
+  it("deletes only what has expired by the majority's time too", async () => {
+    const archive = archiveIn()
+    for (const hour of [1, 2, 3]) await writeBase(archive, hour, 0, undefined, hour * HOUR_MS)
+    const ahead = { state: 'steady', nowMs: YEAR_MS, earliestMs: YEAR_MS, latestMs: YEAR_MS } as const
+    await prune(archive, { ...ahead, majorityMs: 3.5 * HOUR_MS }, 0, HOUR_MS)
+    assert.deepEqual(
+      (await archive.catalog()).bases.map(({ revision }) => revision),
+      [2, 3],
+    )
+  })
+
+  it('goes on with retention although that clock dates the bases a year ahead', async () => {
+    await using node = await start()
+    node.setMajority(0)
+    node.setClock(YEAR_MS)
+    for (let round = 0; round < 3; round++) await node.work(KEEP_MS + 4 * ROUND_MS)
+    assert.deepEqual(await node.bases(), [6])
+  })
+
+  it('deletes nothing while too few clocks are known', async () => {
+    await using node = await start()
+    node.setMajority('unknown')
+    await node.work(2 * KEEP_MS)
+    assert.equal((await node.bases())[0], 2)
+    node.setMajority(0)
+    await node.work()
+    assert.equal((await node.bases())[0], 4)
+  })
+
+  it('deletes nothing sooner because the other clocks are ahead', async () => {
+    await using node = await start()
+    node.setMajority(YEAR_MS)
+    await node.work()
+    assert.deepEqual(await node.bases(), [2, 3])
   })
 })
 

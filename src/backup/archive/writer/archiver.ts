@@ -64,6 +64,8 @@ export class Archiver {
   readonly #signal: AbortSignal
   readonly #changes: PeriodicTask
   readonly #maintenance: PeriodicTask
+  /** See `prune`. */
+  readonly #firstSeen = new Map<string, number>()
   #archive: Archive | undefined
   /** The end of the changes stored at the target. Undefined until the target has responded. */
   #position: FeedPosition | undefined
@@ -360,7 +362,8 @@ export class Archiver {
       }
       throw error
     } finally {
-      if (await prune(archive, replica.wallClock.bounds(keepMs), replica.machine.clusterTimeMs, keepMs))
+      const bounds = replica.wallClock.bounds(keepMs)
+      if (await prune(archive, bounds, replica.machine.clusterTimeMs, keepMs, this.#firstSeen))
         logger.info('keeping expired restore points until the clock has proved steady')
     }
   }
