@@ -86,6 +86,7 @@
 //   cluster that does not continue its previous one.
 // - A wall clock that is wrong for a few seconds costs no restore point and stops neither bases nor retention. A restore
 //   by time finds the right revision, or warns. A fifth of the seeds end with such jumps (recovery/clock-jumps.ts).
+//   The same holds for one clock of three that stays far ahead, and the status names its node.
 //
 // This mode does not simulate S3, compression, age or etcd's protocol.
 import { writeFileSync } from 'node:fs'

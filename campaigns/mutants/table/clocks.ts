@@ -2,6 +2,7 @@ import { type Catcher, type Mutant, recovery, tests } from '../mutant.ts'
 
 const ARCHIVER = tests('backup/archive/wrong-clock')
 const READER = tests('backup/archive/times')
+const PEERS = tests('replica/lifecycle/peer-clocks')
 const TOKENS = tests('requests/tokens/wrong-clock')
 
 function mutant(name: string, mistake: string, [file, find, replace]: string[], caughtBy: Catcher): Mutant {
@@ -13,7 +14,7 @@ function mutant(name: string, mistake: string, [file, find, replace]: string[], 
   }
 }
 
-/** Bugs that let a wall clock that is wrong for a few seconds do lasting harm. */
+/** Bugs that let a wall clock that is wrong for a few seconds, or on one node, do lasting harm. */
 export const CLOCKS: readonly Mutant[] = [
   mutant(
     'ahead-deletes-restore-points',
@@ -24,6 +25,34 @@ export const CLOCKS: readonly Mutant[] = [
       `Math.max(earliestMs, nowMs, isMature`,
     ],
     recovery(),
+  ),
+  mutant(
+    'of-one-node-deletes-restore-points',
+    'A leader whose clock is steadily ahead deletes the restore points',
+    ['src/backup/archive/retention.ts', `oldestNeededAt(majorityMs)`, `oldestNeededAt(nowMs)`],
+    recovery(),
+  ),
+  mutant(
+    'of-one-node-stops-retention',
+    'The bases of a leader whose clock is steadily ahead are kept until their dates have passed',
+    ['src/backup/archive/retention.ts', `firstSeen.get(name) ?? timeMs`, `timeMs`],
+    ARCHIVER,
+  ),
+  mutant(
+    'of-one-node-drops-revocations',
+    'A leader whose clock is steadily ahead drops revocations and retired keys',
+    ['src/requests/tokens/change-time.ts', ` || ms > bounds.majorityMs`, ``],
+    TOKENS,
+  ),
+  mutant(
+    'of-silent-peer-agrees',
+    'A peer that is down, or has not replied to a new leader yet, confirms its clock',
+    [
+      'src/replica/lifecycle/peer-clocks.ts',
+      `periods >= PERIODS_WITHOUT_TIME`,
+      `periods <= PERIODS_WITHOUT_TIME`,
+    ],
+    PEERS,
   ),
   mutant(
     'believed-at-start',

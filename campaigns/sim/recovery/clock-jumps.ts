@@ -14,6 +14,7 @@ const KEEP_MS = 6000
 const MAX_JUMP_DURATION_MS = 4000
 const JUMPS = 2
 const JUMP_SIZES_MS = [60_000, 2 * 3_600_000, 3 * 86_400_000, 365 * 86_400_000]
+const STEADY_SKEWS_MS = JUMP_SIZES_MS.slice(1)
 const WRITE_MS = 500
 
 /** The manual's precision of a time, and the time that a change may take to reach the archive. */
@@ -24,7 +25,8 @@ const SETTLE_MS = 4 * KEEP_MS
 
 /**
  * After everything else, makes the wall clocks of the primary wrong for a few seconds at a time, while a user writes
- * and keeps asking the archive for recent moments. It compares the results with the real time of each write.
+ * and keeps asking the archive for recent moments. It compares the results with the real time of each write. Finally,
+ * one node's clock stays ahead.
  */
 export class ClockJumps {
   readonly #world: RecoveryWorld
@@ -54,8 +56,30 @@ export class ClockJumps {
     )
     await this.#work(KEEP_MS)
     for (let i = 0; i < JUMPS; i++) await this.#jump()
-    const { revision } = cluster
-    await this.#work(SETTLE_MS - KEEP_MS)
+    await this.#expectRetention(SETTLE_MS - KEEP_MS)
+    if (cluster.nodes.length >= 3) await this.#stayAhead()
+  }
+
+  /** A follower's clock is far ahead for so long that it looks steady, and then that node leads. */
+  async #stayAhead(): Promise<void> {
+    const cluster = this.#cluster
+    const node = this.#rng.pick(cluster.nodes.filter((each) => each !== cluster.leader))
+    node.skewWallClock(this.#rng.pick(STEADY_SKEWS_MS))
+    await this.#work(2 * KEEP_MS)
+    const warned = cluster.nodes.filter(({ conditions }) => conditions.some(({ kind }) => kind === 'clock'))
+    if (warned.length !== 1 || warned[0] !== node)
+      this.#broken(
+        `the clock of ${node.id} is ahead, but the status names [${warned.map(({ id }) => id).join()}]`,
+      )
+    this.#jumps.push({ fromMs: this.#nowMs, toMs: Infinity })
+    cluster.leader?.transferLeadership(node.id)
+    await this.#expectRetention(SETTLE_MS)
+    if (cluster.leader === node) this.#world.count('clocks: steadily ahead at the leader')
+  }
+
+  async #expectRetention(withinMs: number): Promise<void> {
+    const { revision } = this.#cluster
+    await this.#work(withinMs)
     const { bases } = (await this.#timeline()).catalog
     if (bases.at(-1)!.revision <= revision) this.#broken('no base was written after the last jump')
     else if (bases[0]!.revision <= revision) this.#broken(`${bases[0]!.name} is never deleted`)

@@ -56,7 +56,7 @@ export class Target {
   readonly #objects = new Map<string, Buffer>()
   /** For each object that nodes read with a flipped bit, the offset of that byte. */
   readonly #damaged = new Map<string, number>()
-  /** The bases that were stored intact, including deleted ones. */
+  /** The bases that were stored intact, including deleted ones. None is dated later than it was stored. */
   readonly #intactBases: Base[] = []
   readonly #world: TargetHost
   readonly #rng: Rng
@@ -113,7 +113,11 @@ export class Target {
       this.#damaged.set(name, FORMAT_BYTES + this.#rng.below(content.length - FORMAT_BYTES))
       world.count(`target: damaged ${isBase ? 'bases' : 'segments'}`)
       for (const segment of stored.segments) world.archives.damaged(dir, segment)
-    } else this.#intactBases.push(...stored.bases)
+    } else {
+      const nowMs = world.plan.epochMs + world.events.now
+      for (const each of stored.bases)
+        this.#intactBases.push({ ...each, timeMs: Math.min(each.timeMs, nowMs) })
+    }
   }
 
   #basesIn(dir: string): readonly Base[] {

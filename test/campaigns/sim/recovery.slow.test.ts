@@ -6,9 +6,9 @@ import { Totals } from '../../../campaigns/sim/totals.ts'
 
 /**
  * The campaign runs many more. In seed 926, the archive loses events at the revision of its newest base. In seed
- * 198484802, a compaction follows a segment whose acknowledgment was lost. In seed 12, wall clocks jump.
+ * 198484802, a compaction follows a segment whose acknowledgment was lost. In seed 11, wall clocks jump.
  */
-const SEEDS = [1, 2, 3, 4, 12, 926, 198484802]
+const SEEDS = [1, 2, 3, 4, 11, 926, 198484802]
 const OPTIONS = defaultsOf({ recovery: true })
 
 describe('the recovery simulation', () => {
@@ -40,6 +40,7 @@ describe('the recovery simulation', () => {
       'operator: restore an archive',
       'clients: lease ids',
       'clocks: times found without a warning',
+      'clocks: steadily ahead at the leader',
     ]
     assert.deepEqual(
       expected.filter((what) => !totals.recovery.has(what)),
