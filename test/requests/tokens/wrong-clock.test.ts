@@ -120,7 +120,7 @@ describe('a leader whose steady clock differs from the majority', () => {
       leader.revoke('a')
       leader.addKey(1)
       const { table } = machine.accessControl
-      const tokens = { ...NO_TOKENS, ...table.tokens, acceptsOld: true, oldUntilMs: START + YEAR_MS / 100 }
+      const tokens = { ...NO_TOKENS, ...table.tokens, acceptsOld: true, oldUntilMs: START + YEAR_MS / 2 }
       machine.accessControl = new AccessControl({ ...table, tokens })
       leader.majorityOffsetMs = majorityMs
       leader.setClock(ownMs)
