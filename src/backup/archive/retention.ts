@@ -56,8 +56,9 @@ export async function prune(
   }
   noteFirstSeen(firstSeen, catalog, majorityMs)
   const { bases } = catalog
+  const dueByMajority = oldestNeededAt(majorityMs)
   const agreed = Math.max(
-    bases.indexOf(oldestNeededAt(majorityMs)!),
+    dueByMajority === undefined ? -1 : bases.indexOf(dueByMajority),
     // A leader whose clock is ahead dates its bases too late, but none was written after it was first seen.
     bases.findLastIndex(({ name }) => firstSeen.get(name)! + ORDER_TOLERANCE_MS <= majorityMs - keepMs),
   )
