@@ -14,12 +14,14 @@ import { discardRestored } from '../../src/backup/restore.ts'
 import { openBackupTarget } from '../../src/cli/backup/backup-target.ts'
 import type { CliContext } from '../../src/cli/context.ts'
 import { DiskError } from '../../src/common/errors.ts'
+import { Lineage } from '../../src/kv/history/lineage.ts'
 import { WorkMeter } from '../../src/kv/long-work.ts'
 import type { NewRows } from '../../src/kv/rows/new-rows.ts'
 import type { RowDirectory } from '../../src/kv/rows/row-directory.ts'
 import { Rows } from '../../src/kv/rows/rows.ts'
 import type { StateReader } from '../../src/kv/types.ts'
 import { removeAbandoned } from '../../src/server/warm-up.ts'
+import { archiveIn, pruneAt, timeOf, write, writeBase } from '../backup/archive/support.ts'
 import { balsa } from '../cli/support/balsa.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { testRows } from './table.ts'
@@ -108,6 +110,21 @@ testRows('files outside the storage layer', [
           await journal.written
         },
       ),
+  },
+  {
+    place: 'retention',
+    evidence: 'an intact base that is old enough',
+    cause: "a base that was copied from another cluster's archive",
+    async check() {
+      const archive = archiveIn()
+      const [own, other] = [1, 2].map((byte) => new Lineage([], Buffer.alloc(16, byte)))
+      await writeBase(archive, 1, 0, own)
+      await write(archive, 2, 9)
+      await writeBase(archive, 20, 0, other)
+      const before = await archive.catalog()
+      await assert.rejects(pruneAt(archive, timeOf(1000), 1), /from different clusters/)
+      assert.deepEqual(await archive.catalog(), before)
+    },
   },
   {
     place: 'discardRestored',

@@ -4,6 +4,7 @@ import { DamagedDataError } from '../../common/errors.ts'
 import { ORDER_TOLERANCE_MS } from '../../common/time-order.ts'
 import { Level } from '../../kv/feature-level.ts'
 import { MAX_STAMP_STEP_MS } from '../../replica/writes/own-entries.ts'
+import { orDamage } from '../../storage/disk-failure.ts'
 import type { Archive } from './archive.ts'
 import { type Base, type Catalog, catalogOf, endsAt, type Segment } from './catalog.ts'
 import { MissingObjectError } from './stores/object-store.ts'
@@ -106,6 +107,7 @@ async function deleteBefore(archive: Archive, { bases, segments }: Catalog, kept
     for await (const segment of supersededBy(archive, kept, ending)) obsolete.push(segment)
     if (old.length + obsolete.length === 0) return
     await archive.verifyBase(kept)
+    await assertOneCluster(archive, kept, old)
   } catch (error) {
     // Another writer has already pruned past this base.
     if (error instanceof MissingObjectError) return
@@ -114,6 +116,19 @@ async function deleteBefore(archive: Archive, { bases, segments }: Catalog, kept
   // Delete bases first, so that a crash never leaves a base without its changes.
   for (const { name } of old) await archive.delete(name)
   await archive.deleteSegments(obsolete)
+}
+
+/** A base that was copied in from another cluster's archive replaces nothing. Throws DamagedDataError. */
+async function assertOneCluster(archive: Archive, kept: Base, old: readonly Base[]): Promise<void> {
+  const { cluster } = await archive.summaryOf(kept)
+  for (const base of cluster === '' ? [] : old) {
+    const summary = await orDamage(archive.summaryOf(base))
+    if (summary instanceof DamagedDataError || summary.cluster === '' || summary.cluster === cluster) continue
+    throw new DamagedDataError(
+      `${base.name} and ${kept.name} in ${archive.store.location} are from different clusters, so no old restore ` +
+        "points are deleted. Move the other cluster's files out of this directory.",
+    )
+  }
 }
 
 /**
