@@ -140,7 +140,7 @@ const ROWS = {
   clock: {
     shownIn: 'conditions',
     text: ({ offsetMs }) =>
-      `its clock is ${formatOffset(Math.abs(offsetMs))} ${offsetMs > 0 ? 'ahead of' : 'behind'} the other nodes' clocks`,
+      `its clock is ${formatOffset(Math.abs(offsetMs))} ${offsetMs > 0 ? 'ahead of' : 'behind'} another node's, so one of them is wrong`,
     effect: 'The node misjudges when tokens expire, and misdates changes while it leads.',
     remedy: 'Check the time of day on all nodes, and synchronize their clocks with NTP.',
   },

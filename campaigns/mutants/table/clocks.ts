@@ -35,7 +35,7 @@ export const CLOCKS: readonly Mutant[] = [
   mutant(
     'of-one-node-stops-retention',
     'The bases of a leader whose clock is steadily ahead are kept until their dates have passed',
-    ['src/backup/archive/retention.ts', `firstSeen.get(name) ?? timeMs`, `timeMs`],
+    ['src/backup/archive/retention.ts', `this.#first.get(name) ?? now`, `now`],
     ARCHIVER,
   ),
   mutant(

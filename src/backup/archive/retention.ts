@@ -1,5 +1,6 @@
 import { posix } from 'node:path'
 import { PROBATION_MS, type TimeBounds } from '../../common/clock-witness.ts'
+import type { Clock } from '../../common/clock.ts'
 import { DamagedDataError } from '../../common/errors.ts'
 import { ORDER_TOLERANCE_MS } from '../../common/time-order.ts'
 import { Level } from '../../kv/feature-level.ts'
@@ -22,14 +23,14 @@ const NOTICE_TEXT = 'Old objects will be deleted unless the clock turns out to b
  *
  * A steady clock may be wrong too, so it also keeps whatever is needed by the majority's time.
  *
- * @param firstSeen the majority's time at which earlier calls first saw each base. This call updates it.
+ * @param sightings from this leader's earlier calls
  */
 export async function prune(
   archive: Archive,
   { nowMs, earliestMs, latestMs, majorityMs }: TimeBounds,
   clusterTimeMs: number,
   keepMs: number,
-  firstSeen = new Map<string, number>(),
+  sightings?: Sightings,
 ): Promise<boolean> {
   // A mature notice serves only once, and must not be spent while nothing can be deleted.
   if (majorityMs === 0) return false
@@ -55,23 +56,36 @@ export async function prune(
     const name = posix.join(archive.folder, `expiring-${Math.floor(nowMs)}-${clusterTimeMs}`)
     await archive.store.put(name, [Buffer.from(NOTICE_TEXT)])
   }
-  noteFirstSeen(firstSeen, catalog, majorityMs)
   const { bases } = catalog
+  const agesMs = sightings?.agesOf(bases, majorityMs) ?? []
   const dueByMajority = oldestNeededAt(majorityMs)
   const agreed = Math.max(
     dueByMajority === undefined ? -1 : bases.indexOf(dueByMajority),
     // A leader whose clock is ahead dates its bases too late, but none was written after it was first seen.
-    bases.findLastIndex(({ name }) => firstSeen.get(name)! + ORDER_TOLERANCE_MS <= majorityMs - keepMs),
+    agesMs.findLastIndex((ageMs) => ageMs >= keepMs + ORDER_TOLERANCE_MS),
   )
   const oldest = kept && bases[Math.min(bases.indexOf(kept), agreed)]
   if (oldest !== undefined) await deleteBefore(archive, catalog, oldest)
   return needsNotice
 }
 
-function noteFirstSeen(firstSeen: Map<string, number>, { bases }: Catalog, timeMs: number): void {
-  const times = bases.map(({ name }) => [name, firstSeen.get(name) ?? timeMs] as const)
-  firstSeen.clear()
-  for (const [name, seenMs] of times) firstSeen.set(name, seenMs)
+/** Remembers when a leader first saw each base. */
+export class Sightings {
+  readonly #clock: Pick<Clock, 'now'>
+  #first = new Map<string, { readonly at: number; readonly majorityMs: number }>()
+
+  constructor(clock: Pick<Clock, 'now'>) {
+    this.#clock = clock
+  }
+
+  /** The minimum age of each base. The majority's time may have been behind, so the monotonic clock must agree. */
+  agesOf(bases: readonly Base[], majorityMs: number): number[] {
+    const now = { at: this.#clock.now(), majorityMs }
+    this.#first = new Map(bases.map(({ name }) => [name, this.#first.get(name) ?? now]))
+    return Array.from(this.#first.values(), (first) =>
+      Math.min(now.at - first.at, majorityMs - first.majorityMs),
+    )
+  }
 }
 
 /**

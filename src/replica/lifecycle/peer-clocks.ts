@@ -11,9 +11,6 @@ const SEND_MS = 1000
 /** A node whose clock differs from the majority's by more than this many milliseconds reports it. */
 const MAX_OFFSET_MS = 60_000
 
-/** The difference must last this long, because a reading that waited for a paused process looks like one. */
-const CONDITION_AFTER_MS = 5000
-
 /**
  * A follower that has replied in this many periods, and never with a time, runs 0.6.0 or earlier. Others put one into
  * their first reply, but that may be dropped or overtaken.
@@ -115,15 +112,16 @@ export class PeerClocks {
     if (ownResult > 0) this.#majority = { timeMs: ownResult, at: now }
     const majorityMs = this.#timeBy(this.#majority)
     this.finding = undefined
-    if (majorityMs === 0) return
+    if (majorityMs === 0) return void (this.#differsSince = undefined)
     const offsetMs = Math.round(nowMs - majorityMs)
     this.#differsSince = Math.abs(offsetMs) > MAX_OFFSET_MS ? (this.#differsSince ?? now) : undefined
-    const hasLasted = now - (this.#differsSince ?? now) >= CONDITION_AFTER_MS
+    // A reading that waited for a paused process, or that predates a jump of all clocks, also differs until it is replaced.
+    const hasLasted = now - (this.#differsSince ?? now) >= this.#maxAgeMs
     if (hasLasted) this.finding = { kind: 'clock', offsetMs }
     if (hasLasted === this.#isLogged) return
     this.#isLogged = hasLasted
     const { logger } = this.#deps
-    if (hasLasted) logger.warn({ offsetMs }, "this node's clock differs from the other nodes' clocks")
+    if (hasLasted) logger.warn({ offsetMs }, "this node's clock differs from another node's")
     else logger.info("this node's clock agrees with the others again")
   }
 

@@ -18,7 +18,7 @@ import {
   parseToken,
 } from '../../wire/access/token.ts'
 import type { Request } from '../request.ts'
-import { timeOfChange } from './change-time.ts'
+import { awaitsClocks, timeOfChange } from './change-time.ts'
 
 /** A revocation outlasts its token by this much, for slow clocks and for the tokens issued with a renewable one. */
 const MARGIN_MS = 24 * 3600_000
@@ -41,6 +41,8 @@ export function loggedTokenChange(
   const denied = accessControl.refusalOf(user, action === 'revokeToken' ? ANY_USER : ADMIN_ONLY)
   if (denied !== undefined) return denied
   const bounds = replica.wallClock.bounds()
+  if (awaitsClocks(action, tokens, machine, bounds))
+    return refusal('UNAVAILABLE', "the leader is waiting for the other nodes' clocks to confirm the time")
   const atMs = timeOfChange(action, machine, bounds)
   switch (action) {
     case 'revokeToken':

@@ -23,7 +23,7 @@ import {
 } from '../../wire/access/token.ts'
 import { commandOf, NO_SESSION } from '../../wire/unary/header.ts'
 import type { PeerChannels } from '../peer-channels.ts'
-import { timeOfChange } from './change-time.ts'
+import { awaitsClocks, timeOfChange } from './change-time.ts'
 
 /** A login waits this long for the node's key to be registered, which may take an election. */
 const WAIT_MS = 5000
@@ -107,8 +107,6 @@ export class TokenSigner {
 
   #retireKeys(): void {
     const { members, replica } = this.#deps
-    // A new leader does not know yet whether its clock is behind, which would shorten the keys' last 30 days.
-    if (replica.wallClock.bounds().majorityMs === 0) return
     const tokens = replica.accessControl.table.tokens!
     for (const { id, node, retiredAtMs } of tokens.keys)
       if (retiredAtMs === 0 && !members.ids.includes(node))
@@ -170,6 +168,7 @@ export class TokenSigner {
     const { leader = members.self } = replica.status
     const change = { ...NO_CHANGE, action, tokens: { ...details, atMs: this.#timeOf(action) } }
     if (leader === members.self || replica.isStopping) {
+      if (awaitsClocks(action, details, replica.machine, replica.wallClock.bounds())) return
       const command = commandOf(NO_SESSION, { type: 'rights', ...change })
       await new Promise((resolve) =>
         replica.store.write(command, { user: ROOT, succeed: resolve, fail: resolve }),

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { pino } from 'pino'
 import { Archive } from '../../../src/backup/archive/archive.ts'
-import { prune } from '../../../src/backup/archive/retention.ts'
+import { prune, Sightings } from '../../../src/backup/archive/retention.ts'
 import type { ObjectStore } from '../../../src/backup/archive/stores/object-store.ts'
 import type { Archiver } from '../../../src/backup/archive/writer/archiver.ts'
 import { Journal } from '../../../src/backup/archive/writer/journal.ts'
@@ -136,6 +136,20 @@ describe('an archive whose leader has a steady clock', () => {
       (await archive.catalog()).bases.map(({ revision }) => revision),
       [2, 3],
     )
+  })
+
+  it('deletes nothing when a second wrong clock, which was behind, is corrected', async () => {
+    const [archive, sightings] = [archiveIn(), new Sightings({ now: () => 0 })]
+    for (const hour of [1, 2, 3]) await writeBase(archive, hour, 0, undefined, YEAR_MS + hour * HOUR_MS)
+    const ahead = {
+      state: 'steady',
+      nowMs: 2 * YEAR_MS,
+      earliestMs: 2 * YEAR_MS,
+      latestMs: 2 * YEAR_MS,
+    } as const
+    for (const majorityMs of [3 * HOUR_MS, YEAR_MS + 3 * HOUR_MS])
+      await prune(archive, { ...ahead, majorityMs }, 0, 10 * HOUR_MS, sightings)
+    assert.equal((await archive.catalog()).bases.length, 3)
   })
 
   it('goes on with retention although that clock dates the bases a year ahead', async () => {

@@ -95,7 +95,9 @@ describe('a cluster with one wrong clock', () => {
           const id = role === 'leader' ? cluster.leader : cluster.followers[0]!
           cluster.process(id).clock.skewMs = skewMs
           cluster.advance(20_000)
-          assert.deepEqual(conditions(cluster), [`${id}: its clock is ${text} the other nodes' clocks`])
+          assert.deepEqual(conditions(cluster), [
+            `${id}: its clock is ${text} another node's, so one of them is wrong`,
+          ])
           assert.ok(cluster.replica(id).isReady)
           assert.equal(errorAtLeader(cluster), 0)
           cluster.process(id).clock.skewMs = 59_000
@@ -104,7 +106,7 @@ describe('a cluster with one wrong clock', () => {
           assert.deepEqual(
             cluster.log.filter((line) => line.includes('clock')),
             [
-              `${id}: this node's clock differs from the other nodes' clocks`,
+              `${id}: this node's clock differs from another node's`,
               `${id}: this node's clock agrees with the others again`,
             ],
           )

@@ -14,7 +14,7 @@ import { SkewedClock } from '../../support/manual-clock.ts'
 const START = Date.UTC(2027, 0)
 const YEAR_MS = 365 * 86_400_000
 const HASH = Buffer.alloc(50, 1)
-const KEYS = [1, 2].map((seed) => signingKeyOf(Buffer.alloc(32, seed)))
+const KEYS = [1, 2, 3].map((seed) => signingKeyOf(Buffer.alloc(32, seed)))
 
 /** A leader whose store was last written at `START`, and whose node has the first key. */
 class Leader {
@@ -134,6 +134,30 @@ describe('a leader whose steady clock differs from the majority', () => {
       assert.equal(leader.kept[1], 1)
       assert.ok(!machine.accessControl.table.tokens!.acceptsOld)
     })
+
+  it('retires no key while only its own clock says that another one is overdue', () => {
+    const leader = new Leader()
+    leader.addKey(1)
+    leader.majorityOffsetMs = -YEAR_MS
+    leader.pass(2 * MAX_TOKEN_TTL_MS)
+    assert.throws(() => leader.addKey(2), /UNAVAILABLE/)
+    leader.revoke('a', 1)
+    leader.majorityOffsetMs = 0
+    leader.addKey(2)
+    leader.pass(MAX_TOKEN_TTL_MS - PROBATION_MS)
+    assert.equal(leader.kept[1], 2)
+  })
+
+  it('asks for a retry instead of counting expired revocations, until it has read the other clocks', () => {
+    const leader = new Leader()
+    for (let i = 0; i < 100; i++) leader.revoke(`${i}`)
+    leader.pass(2 * MAX_TOKEN_TTL_MS)
+    leader.majorityOffsetMs = -START - leader.clock.now()
+    assert.throws(() => leader.revoke('a'), /UNAVAILABLE/)
+    leader.majorityOffsetMs = 0
+    leader.revoke('a')
+    assert.deepEqual(leader.kept[0], ['a'])
+  })
 
   it('does not shorten the life of a key that it retires while it is behind', () => {
     const leader = new Leader()

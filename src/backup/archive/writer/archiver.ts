@@ -15,7 +15,7 @@ import { type Catalog, spansOf } from '../catalog.ts'
 import type { Compression } from '../compression.ts'
 import type { openStore } from '../stores/open.ts'
 import { isBaseDue, mergeSegments } from '../maintenance.ts'
-import { prune } from '../retention.ts'
+import { prune, Sightings } from '../retention.ts'
 import { type BaseAuthor, storeBase } from './base.ts'
 import { Feed, isReadable, type FeedPosition } from './feed.ts'
 import type { Journal } from './journal.ts'
@@ -64,8 +64,7 @@ export class Archiver {
   readonly #signal: AbortSignal
   readonly #changes: PeriodicTask
   readonly #maintenance: PeriodicTask
-  /** See `prune`. */
-  readonly #firstSeen = new Map<string, number>()
+  readonly #sightings: Sightings
   #archive: Archive | undefined
   /** The end of the changes stored at the target. Undefined until the target has responded. */
   #position: FeedPosition | undefined
@@ -94,6 +93,7 @@ export class Archiver {
 
   constructor(settings: ArchiveSettings, journal: Journal, signal: AbortSignal, deps: ArchiverDeps) {
     this.#signal = signal
+    this.#sightings = new Sightings(deps.clock)
     this.#settings = settings
     this.#journal = journal
     this.#deps = deps
@@ -363,7 +363,7 @@ export class Archiver {
       throw error
     } finally {
       const bounds = replica.wallClock.bounds(keepMs)
-      if (await prune(archive, bounds, replica.machine.clusterTimeMs, keepMs, this.#firstSeen))
+      if (await prune(archive, bounds, replica.machine.clusterTimeMs, keepMs, this.#sightings))
         logger.info('keeping expired restore points until the clock has proved steady')
     }
   }
