@@ -79,7 +79,8 @@ const ROWS = {
   'disk low': {
     shownIn: 'health',
     etcdAlarm: 'NOSPACE',
-    text: ({ freeBytes }) => `low on disk space, ${formatMebibytes(freeBytes)} left: no writes`,
+    text: ({ freeBytes }) =>
+      `low on disk space, ${formatMebibytes(freeBytes)} left${freeBytes > 1 ? '' : ' or out of inodes'}: no writes`,
     effect: 'The node is not chosen as the leader, and may fill up and exit.',
     remedy:
       'Free space or expand the disk. `balsa status --disk` shows disk usage, and `balsa compact` deletes old history.',

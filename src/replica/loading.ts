@@ -124,6 +124,8 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     const current = configurations.at(-1)?.configuration ?? initial
     checkPeerList(listed, directory, membersOf(current))
     if (recovered.lost !== undefined) {
+      // The trim is a batch of its own, which would let an older copy pass for one that is a batch further.
+      await directory.starts.recordStart(directory.logStore.batchNumber)
       await directory.logStore.append([])
       directory.logStore.writeMark()
       warnOfLoss(logger, recovered.lost)

@@ -7,13 +7,21 @@ import { contentOf, load, replay, type Content } from '../../campaigns/damage/co
 import { append, checkpoint } from '../../campaigns/damage/images.ts'
 import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import { systemClock } from '../../src/common/clock.ts'
-import { DamagedDataError, DiskError, DiskFullError, WrongDirectoryError } from '../../src/common/errors.ts'
+import {
+  DamagedDataError,
+  DiskError,
+  DiskFullError,
+  OlderCopyError,
+  WrongDirectoryError,
+} from '../../src/common/errors.ts'
 import { type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts'
 import { openFailure } from '../../src/storage/disk-failure.ts'
 import { Mark } from '../../src/storage/log/mark.ts'
 import { readCatalog } from '../../src/storage/log/segment-files.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { examine } from '../../src/storage/recovery/examination.ts'
+import { salvage } from '../../src/storage/recovery/salvage.ts'
+import { writeVerdict } from '../../src/storage/verdict-file.ts'
 import { StartsFile } from '../../src/storage/starts-file.ts'
 import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -170,6 +178,23 @@ describe('a data directory', needs('posix'), () => {
       assert.ok(fs.existsSync(join(directory, 'log-2')))
     })
 
+    it('records the last batch that it found, by which its peers recognize an older copy', async () => {
+      const disk = await NodeDisk.open(fresh())
+      const { batchNumber } = (await Mark.read(disk))!
+      remove(join(disk.path, names.old))
+      await (await load(disk.path)).directory.close()
+      assert.equal((await StartsFile.open(disk, () => 1)).own[1]?.logBatch, batchNumber)
+    })
+
+    it('is diagnosed together with a damaged state', async () => {
+      const directory = fresh()
+      for (const name of [names.old, 'state-1']) clean(join(directory, name))
+      assert.match(
+        (await balsa('recover', '--data', directory)).text,
+        /log-1.*The state is damaged too.*state-1/s,
+      )
+    })
+
     it('is not trimmed because of an I/O error', async () => {
       const directory = fresh()
       const file = largestOf(join(directory, names.old))
@@ -198,7 +223,9 @@ describe('a data directory', needs('posix'), () => {
   })
 
   describe('with a lost spare', () => {
-    for (const lose of [remove, clean])
+    const isCompressed = (location: string) =>
+      filesOf(location, /\.log$/).forEach((it) => fs.renameSync(it, `${it}.gz`))
+    for (const lose of [remove, clean, isCompressed])
       it(`starts if it ${lose.name}`, async () => {
         const directory = fresh()
         lose(join(directory, names.spare))
@@ -380,6 +407,36 @@ describe('a data directory', needs('posix'), () => {
         await using client = new BalsaClient({ endpoints: [node.clientAddress] })
         assert.ok((await client.count({ prefix: 'key/' })) > 100)
       })
+
+    it('keeps every entry if only its catalog or mark is lost', async () => {
+      const intact = await load(fresh())
+      await replay(intact)
+      await intact.directory.close()
+      for (const name of ['segments', 'mark']) {
+        const disk = await NodeDisk.open(fresh())
+        remove(join(disk.path, name))
+        assert.equal((await salvage(disk, N1.clock))?.revision, intact.machine.revision)
+      }
+    })
+
+    it('takes no dated copy for its state, says what else is wrong, and deletes no state', async () => {
+      const disk = await NodeDisk.open(fresh())
+      const copyTo = (name: string) =>
+        fs.cpSync(join(image, 'state-1'), join(disk.path, name), { recursive: true })
+      copyTo('state-20270104')
+      filesOf(disk.path, /^(log.*|state-1)$/).forEach(clean)
+      assert.equal(await salvage(disk, N1.clock), undefined)
+
+      copyTo('state-2')
+      await writeVerdict(disk, new OlderCopyError('n2 knows more.'))
+      assert.match((await salvage(disk, N1.clock))!.loss, /state-1 is damaged.*n2 knows more\.$/)
+      await balsaOk('recover', '--data', disk.path, '--force-new-cluster', '--allow-lost-log', '--yes')
+      await (await startLiveNode({ data: disk.path })).stop()
+      assert.deepEqual(
+        fs.readdirSync(disk.path).filter((name) => name.includes('state-')),
+        ['damaged-1-state-1', 'damaged-1-state-2', 'state-20270104', 'state-3'],
+      )
+    })
 
     it('can be backed up without its identity', async () => {
       const [directory, file] = [fresh(), join(temporaryDirectory(), 'backup')]

@@ -57,6 +57,10 @@ describe('running nodes that lose old segments', needs('posix'), () => {
         async () => (await reader.get('color', { consistency: 'stale' }))?.text() === 'blue',
       )
       assert.ok(warnings() >= 1)
+      const hasNewFirst = (id: string) =>
+        existsSync(join(parent, id, 'log', 'CURRENT')) &&
+        readdirSync(join(parent, id, 'log')).some((it) => it.endsWith('.log'))
+      await until('a first database that 0.6.0 can open', () => ['n1', 'n2'].some(hasNewFirst))
       await client.put('color', 'green')
       assert.equal((await client.status()).nodes.filter(({ lastIndex }) => lastIndex).length, 3)
     })

@@ -34,18 +34,26 @@ export class LogRepair {
     this.#deps = deps
   }
 
-  /** Runs a read of the log. If that finds damage which only costs old entries, trims them and runs it again. */
-  async guard<T>(read: () => Promise<T>): Promise<T> {
+  /**
+   * Runs a read of the log. If that finds damage which only costs old entries, trims them and runs it again.
+   *
+   * @param checkCanceled ends a repair that this call has started, by rejecting
+   */
+  async guard<T>(read: () => Promise<T>, checkCanceled?: () => Promise<void>): Promise<T> {
     for (;;) {
       const result = await orDamage(read())
       if (!(result instanceof DamagedDataError)) return result
-      const isRepaired = await (this.#repair ??= this.#trimLost().finally(() => (this.#repair = undefined)))
+      if (this.#repair !== undefined) {
+        await this.#repair.catch(() => {})
+        continue
+      }
+      this.#repair = this.#trimLost(this.#newPace(checkCanceled)).finally(() => (this.#repair = undefined))
       // An ordinary trim or a snapshot may have dropped the damage in the meantime.
-      if (!isRepaired) return read()
+      if (!(await this.#repair)) return read()
     }
   }
 
-  async #trimLost(): Promise<boolean> {
+  async #trimLost(pace: Pace): Promise<boolean> {
     const { checkpointer, clock, directory, logger } = this.#deps
     const [driver, { logStore, stateStore }] = [this.#deps.driver(), directory]
     const { files } = logStore
@@ -54,7 +62,7 @@ export class LogRepair {
     if (snapshot === undefined) return false
     let lost: LostSegments | undefined
     try {
-      lost = await this.#findLost(files, snapshot)
+      lost = await this.#findLost(files, snapshot, pace)
     } catch (error) {
       if (directory.stateStore === stateStore) throw error
     } finally {
@@ -68,9 +76,8 @@ export class LogRepair {
     return !driver.isStopped
   }
 
-  async #findLost(files: LogFiles, snapshot: StateSnapshot): Promise<LostSegments | undefined> {
+  async #findLost(files: LogFiles, snapshot: StateSnapshot, pace: Pace): Promise<LostSegments | undefined> {
     const { path, stateStore } = this.#deps.directory
-    const pace = this.#newPace()
     const lost = await files.findLost(snapshot.meta.position, pace)
     if (lost === undefined) return undefined
     await stateStore.verifyFiles?.(pace)
@@ -78,12 +85,13 @@ export class LogRepair {
     return lost
   }
 
-  #newPace(): Pace {
+  #newPace(checkCanceled?: () => Promise<void>): Pace {
     let turnBytes = 0
     return async (bytes) => {
       if (this.#deps.driver().isStopped) throw new Error('the node is stopping')
       if ((turnBytes += bytes) < TURN_BYTES) return
       turnBytes = 0
+      await checkCanceled?.()
       await nextTurn(this.#deps.clock)
     }
   }

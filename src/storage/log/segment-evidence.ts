@@ -33,8 +33,7 @@ export async function assertCatalogIsCurrent(disk: Disk, catalog: Catalog | unde
  * @param lastBatch the last batch in the segment before it
  */
 export async function wasNeverWritten(disk: Disk, segment: number, lastBatch: number): Promise<boolean> {
-  const kind = await disk.kindOf(segmentName(segment))
-  if (kind === 'used' || kind === 'foreign') return false
+  if ((await disk.kindOf(segmentName(segment))) === 'used') return false
   const marked = (await Mark.read(disk))?.batchNumber
   const { own } = await StartsFile.open(disk, randomIncarnation)
   // A killed process leaves the mark at most one batch behind. After a power failure, an older mark proves nothing.

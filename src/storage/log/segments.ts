@@ -365,9 +365,9 @@ export class Segments implements SegmentSource {
     const isDamaged = this.#damaged.delete(segment)
     const first = this.databaseOf(0)
     if (segment === 0 && first !== undefined) {
-      // LevelDB can abort on a damaged table, and the lock cannot be moved. The next start replaces the database.
-      if (!isDamaged) await emptyDatabase(first, () => this.#isClosed)
-      return
+      if (!isDamaged) return emptyDatabase(first, () => this.#isClosed)
+      this.#first = damaged(`${this.#disk.path}/${LOG} is being replaced`)
+      await first.close()
     }
     const name = segmentName(segment)
     // Logs of other programs may have ended up in a directory called `log`.

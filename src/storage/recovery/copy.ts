@@ -8,7 +8,7 @@ import { unusedStateName } from '../state/state-directories.ts'
 import type { StateStore } from '../state/state-store.ts'
 import { copyState } from './contents.ts'
 import { examine } from './examination.ts'
-import { describeLoss, type Salvage, salvage } from './salvage.ts'
+import { type Salvage, salvage } from './salvage.ts'
 
 /** A copy of a data directory's contents, in the same form as a backup from a running node. */
 export interface DirectoryCopy {
@@ -39,10 +39,9 @@ export async function copyDirectory<T>(
 ): Promise<T> {
   const examination = await examine(disk, clock)
   const { identity, damage, log } = examination
-  let salvaged: Salvage | undefined
   try {
     if (damage?.part === 'state') throw damage.error
-    if (damage !== undefined) salvaged = await salvageIfAllowed(disk, clock, damage.error, allowLostLog)
+    const salvaged = damage && (await salvageIfAllowed(disk, clock, damage.error, allowLostLog))
     const contents = salvaged ?? log!
     const { clusterId, clusterName, nodeId } = identity ?? UNKNOWN_IDENTITY
     const name = await unusedStateName(disk, contents.stateDirectory)
@@ -51,9 +50,7 @@ export async function copyDirectory<T>(
       try {
         const estimatedBytes = await disk.databaseBytes(name)
         const headFields = { clusterId, clusterName, nodeId, version, estimatedBytes }
-        return await readCopy(store, machine, headFields, (copy) =>
-          use({ ...copy, loss: salvaged && describeLoss(salvaged) }),
-        )
+        return await readCopy(store, machine, headFields, (copy) => use({ ...copy, loss: salvaged?.loss }))
       } finally {
         await store.close()
       }
@@ -61,7 +58,6 @@ export async function copyDirectory<T>(
       await disk.removeDatabase(name)
     }
   } finally {
-    await salvaged?.close()
     await examination.close()
   }
 }
@@ -82,9 +78,8 @@ async function salvageIfAllowed(
   const found = await salvage(disk, clock)
   if (found === undefined) throw damage
   if (isAllowed) return found
-  await found.close()
   throw new DamagedDataError(
-    `${findingOf(damage)}. The state is intact, so add --allow-lost-log to back it up anyway. ${describeLoss(found)}`,
+    `${findingOf(damage)}. The state is intact, so add --allow-lost-log to back it up anyway. ${found.loss}`,
     { cause: damage },
   )
 }

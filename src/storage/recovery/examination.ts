@@ -3,7 +3,7 @@ import { DamagedDataError, WrongDirectoryError, type OlderCopyError } from '../.
 import { KvStateMachine } from '../../kv/state-machine.ts'
 import { LOG_START, type LogPosition, type NodeId } from '../../raft/types.ts'
 import { checkAnchor } from '../data-directory.ts'
-import { damaged } from '../disk-failure.ts'
+import { damaged, findingOf } from '../disk-failure.ts'
 import type { Database, Disk } from '../disk.ts'
 import { randomIncarnation, inspectIdentity, type DirectoryIdentity } from '../identity.ts'
 import { LevelLogStore } from '../log/level-log-store.ts'
@@ -50,7 +50,7 @@ export interface Examination {
 
 /**
  * Verifies a stopped node's entire data directory: everything that a node checks before serving, plus every state
- * record. Does not modify the data, although LevelDB may reorganize its own files if they are intact.
+ * record. Does not modify the data, although it cleans up like a start, and LevelDB may reorganize intact files.
  *
  * Throws WrongDirectoryError if the directory is not a node's data directory, is in use, or has a different format
  * version. Also throws DiskError.
@@ -81,7 +81,12 @@ export async function examine(disk: Disk, clock: Clock, options = { former: fals
     const { leftBehind } = await StartsFile.open(disk, randomIncarnation)
     const state = await examineState(disk, clock, segments.active)
     const checkpoint = state.error ? undefined : { position: state.applied, verifyState: async () => {} }
-    const recovered = await store.open({ tailBytes: 0, anchorIndex: state.applied.index, checkpoint })
+    const recovered = await store
+      .open({ tailBytes: 0, anchorIndex: state.applied.index, checkpoint })
+      .catch((error: unknown) => {
+        if (state.error === undefined || !(error instanceof DamagedDataError)) throw error
+        throw damaged(`${findingOf(error)}. The state is damaged too: ${findingOf(state.error)}`, error)
+      })
     const { stateDirectory } = recovered
     const log: IntactLog = {
       store,

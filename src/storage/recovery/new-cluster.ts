@@ -15,7 +15,7 @@ import { PeersFile } from '../peers-file.ts'
 import { clearVerdict } from '../verdict-file.ts'
 import { STARTS_FILE, StartsFile } from '../starts-file.ts'
 import { copyState, type DiskWithCopy } from './contents.ts'
-import { unusedStateName } from '../state/state-directories.ts'
+import { otherStates, unusedStateName } from '../state/state-directories.ts'
 import type { IntactLog } from './examination.ts'
 import type { Salvage } from './salvage.ts'
 import type { LogPosition } from '../../raft/types.ts'
@@ -88,7 +88,6 @@ export async function makeNewCluster(
     await log.store.append([{ id: 1, hardState: undefined, reset, entries: [] }])
     log.store.writeMark()
   } else {
-    await log.close()
     await replaceLog(disk, name, boundary)
   }
   await (await PeersFile.create(disk)).close()
@@ -98,15 +97,16 @@ export async function makeNewCluster(
   return { revision, archive }
 }
 
-/** Sets aside what is left of a lost log, and starts an empty one. */
+/** Sets aside what is left of a lost log and the old states, and starts an empty log. */
 async function replaceLog(disk: Disk, stateDirectory: string, boundary: LogPosition): Promise<void> {
-  // The newest go first. After an interruption, the rest is then no log, and the new state is the one to continue with.
-  for (const segment of segmentsIn(await disk.list()).sort((a, b) => b - a)) {
+  for (const segment of segmentsIn(await disk.list())) {
     const name = segmentName(segment)
     if (segment === 0 || (await disk.kindOf(name)) !== 'foreign') await disk.setAside(name)
   }
   for (const name of [CATALOG_FILE, MARK_FILE]) await disk.setAside(name)
   if ((await orDamage(StartsFile.open(disk, systemIncarnation))) instanceof DamagedDataError)
     await disk.setAside(STARTS_FILE)
+  // The next start would remove them, and one may have more than could be read.
+  for (const name of await otherStates(disk, stateDirectory)) await disk.setAside(name)
   await createLog(disk, stateDirectory, boundary)
 }

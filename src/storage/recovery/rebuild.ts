@@ -83,6 +83,8 @@ export async function rebuildFromPeer(
     await disk.renameDatabase(name, recovered.stateDirectory)
     return aside
   }
+  // The batches below would hide that the log is an older copy.
+  await (await StartsFile.open(disk, randomIncarnation)).recordStart(store.batchNumber)
   // Lost segments must be trimmed before the log is read.
   await store.append([])
   const keepSuffix = await containsEntry(store, recovered, position)

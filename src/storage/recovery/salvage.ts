@@ -1,24 +1,27 @@
 import type { Clock } from '../../common/clock.ts'
 import { DamagedDataError } from '../../common/errors.ts'
-import { KvStateMachine } from '../../kv/state-machine.ts'
 import type { LogEntry, LogPosition } from '../../raft/types.ts'
 import type { LogState } from '../../wire/log/log-state.ts'
 import type { ArchiveAndStandby } from '../../wire/recovery/archive-and-standby.ts'
 import { orDamage } from '../disk-failure.ts'
 import type { Disk } from '../disk.ts'
-import { readState } from '../log/log-records.ts'
+import type { Extent } from '../log/extents.ts'
+import { EXTENTS_KEY, STATE_KEY, stateIn } from '../log/log-records.ts'
 import { entriesOf } from '../log/log-suffix.ts'
-import { Segments } from '../log/segments.ts'
-import { stateNumberOf } from '../state/state-directories.ts'
+import { decodeExtents, labelOf, segmentName, segmentsIn } from '../log/segment-files.ts'
+import { SegmentReader } from '../log/segment-reader.ts'
+import { otherStates, stateNumberOf } from '../state/state-directories.ts'
+import { readVerdict } from '../verdict-file.ts'
 import { type Contents, latestState } from './contents.ts'
 
-/** An intact state, and whatever continues it in a log that is lost or cannot be trusted. Close it after use. */
+/** An intact state, and whatever continues it in a log that is lost or cannot be trusted. */
 export interface Salvage extends Contents {
-  /** The last entry and revision that these amount to. Any later writes are missing. */
+  /** The last entry and revision that these amount to. */
   readonly last: LogPosition
   readonly revision: number
   readonly archiveAndStandby: ArchiveAndStandby
-  close(): Promise<void>
+  /** Says which writes may be missing. */
+  readonly loss: string
 }
 
 /**
@@ -26,63 +29,89 @@ export interface Salvage extends Contents {
  * state is intact. Throws WrongDirectoryError if the directory is in use, and DiskError.
  */
 export async function salvage(disk: Disk, clock: Clock): Promise<Salvage | undefined> {
-  const log = await openRemains(disk)
-  const close = async (): Promise<void> => log?.segments.close()
-  const entriesAfter = (after: LogPosition): AsyncIterable<LogEntry[]> => untilDamage(log, disk.path, after)
-  let best: Salvage | undefined
-  try {
-    for (const stateDirectory of await candidatesOf(disk, log?.state.stateDirectory)) {
-      const machine = await orDamage(latestState(disk, clock, { stateDirectory, entriesAfter }))
-      if (!(machine instanceof KvStateMachine) || machine.applied.index <= (best?.last.index ?? 0)) continue
+  const log = await findRemains(disk)
+  const entriesAfter = (after: LogPosition): AsyncIterable<LogEntry[]> => untilDamage(disk, log, after)
+  const doubts: string[] = []
+  let best: Omit<Salvage, 'loss'> | undefined
+  for (const stateDirectory of await candidatesOf(disk, log?.state.stateDirectory)) {
+    const machine = await orDamage(latestState(disk, clock, { stateDirectory, entriesAfter }))
+    if (machine instanceof DamagedDataError)
+      doubts.push(`${stateDirectory} is damaged, and may have had them.`)
+    else if (machine.applied.index > (best?.last.index ?? 0)) {
       const { applied: last, archiveAndStandby, revision } = machine
-      best = { stateDirectory, entriesAfter, last, revision, archiveAndStandby, close }
+      best = { stateDirectory, entriesAfter, last, revision, archiveAndStandby }
     }
-    return best
-  } finally {
-    if (best === undefined) await close()
   }
+  const verdict = await readVerdict(disk)
+  if (verdict !== undefined) doubts.push(`The directory had been rejected before: ${verdict.finding}`)
+  return best && { ...best, loss: describeLoss(best, doubts) }
 }
 
-/** Says which writes may be missing, as a sentence. */
-export function describeLoss({ last, revision }: Pick<Salvage, 'last' | 'revision'>): string {
+function describeLoss(
+  { last, revision }: Pick<Salvage, 'last' | 'revision'>,
+  doubts: readonly string[],
+): string {
   return (
     `The data ends at revision ${revision} (entry ${last.index} of term ${last.term}), and any later writes are ` +
-    'missing, even if they were acknowledged. Normally those are at most the last five seconds before the node stopped.'
+    'missing, even if they were acknowledged. ' +
+    (doubts.join(' ') || 'Normally those are at most the last five seconds before the node stopped.')
   )
 }
 
+/** The log as its newest readable segment describes it. */
 interface Remains {
-  readonly segments: Segments
+  readonly extents: readonly Extent[]
   readonly state: LogState
 }
 
-async function openRemains(disk: Disk): Promise<Remains | undefined> {
-  const segments = await orDamage(Segments.open(disk))
-  if (segments instanceof DamagedDataError) return undefined
-  const state = await orDamage(Promise.resolve().then(() => readState(segments.active, disk.path)))
-  if (state !== undefined && !(state instanceof DamagedDataError)) return { segments, state }
-  await segments.close()
+/** Reads the segments' files directly, because the catalog or the mark may be what is lost. */
+async function findRemains(disk: Disk): Promise<Remains | undefined> {
+  for (const segment of segmentsIn(await disk.list()).sort((a, b) => b - a)) {
+    if ((await disk.kindOf(segmentName(segment))) !== 'used') continue
+    const remains = await orDamage(remainsIn(disk, segment))
+    if (remains !== undefined && !(remains instanceof DamagedDataError)) return remains
+  }
   return undefined
 }
 
+async function remainsIn(disk: Disk, segment: number): Promise<Remains | undefined> {
+  const { path } = disk
+  const recordOf = async (key: Uint8Array): Promise<Uint8Array | undefined> =>
+    (await disk.readDatabase(segmentName(segment), { key }))[0]?.[1]
+  const state = await recordOf(STATE_KEY)
+  if (state === undefined) return undefined
+  if (segment === 0) return { state: stateIn(state, path), extents: [{ segment, firstIndex: 1 }] }
+  const record = await recordOf(EXTENTS_KEY)
+  // The chain of checksums reveals another log.
+  const logId = Number(labelOf(record)?.logId)
+  return { state: stateIn(state, path), extents: decodeExtents(record, { logId, path, segment }) }
+}
+
 async function* untilDamage(
+  disk: Disk,
   log: Remains | undefined,
-  path: string,
   after: LogPosition,
 ): AsyncGenerator<LogEntry[]> {
+  if (log === undefined) return
+  const records = new SegmentReader({
+    extents: log.extents,
+    databaseOf: () => undefined,
+    load: (segment) => disk.readDatabase(segmentName(segment)),
+  })
   try {
-    if (log !== undefined) yield* entriesOf(log.segments.entries, path, { after, upTo: log.state.lastIndex })
+    yield* entriesOf(records, disk.path, { after, upTo: log.state.lastIndex })
   } catch (error) {
     if (!(error instanceof DamagedDataError)) throw error
   }
 }
 
-/** Only the log says which state is current. Without it, the one that goes furthest is. */
-async function candidatesOf(disk: Disk, current: string | undefined): Promise<string[]> {
-  const names = await disk.list()
-  if (current !== undefined && names.includes(current)) return [current]
-  const found: string[] = []
-  for (const name of names.filter((each) => stateNumberOf(each) > 0 && !each.endsWith('-sorting')))
-    if ((await disk.kindOf(name)) === 'used') found.push(name)
-  return found.sort((a, b) => stateNumberOf(a) - stateNumberOf(b))
+/** The lost part of the log may have named another state, so all that the node may have made count. Dated copies do not. */
+async function candidatesOf(disk: Disk, named: string | undefined): Promise<string[]> {
+  const states: string[] = []
+  for (const name of await disk.list())
+    if (stateNumberOf(name) > 0 && !name.endsWith('-sorting') && (await disk.kindOf(name)) !== 'foreign')
+      states.push(name)
+  const first = named ?? states.sort((a, b) => stateNumberOf(a) - stateNumberOf(b))[0]
+  if (first === undefined) return []
+  return [first, ...(await otherStates(disk, first)).filter((name) => states.includes(name))]
 }

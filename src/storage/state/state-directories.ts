@@ -103,7 +103,8 @@ export async function removeLeftoverStates(disk: Disk, current: string): Promise
   for (const name of await otherStates(disk, current)) await disk.removeDatabase(name)
 }
 
-async function otherStates(disk: Disk, current: string): Promise<string[]> {
+/** The states besides this one that the node itself may have made. */
+export async function otherStates(disk: Disk, current: string): Promise<string[]> {
   const found: string[] = []
   for (const name of await disk.list()) {
     const isReachable = stateNumberOf(name) <= stateNumberOf(current) + MAX_SKIPPED_NUMBERS

@@ -168,7 +168,6 @@ async function recover(
     if (found.damage === undefined && flags.rebuild !== true) return reportIntact(directory, found)
     return await handleDamagedState(disk, found, flags, options, context)
   } finally {
-    await salvaged?.close()
     await found.close()
   }
 }
@@ -205,12 +204,7 @@ const LOST_PROMISES =
 
 const ONLY_BACKUPS = 'If there are no other nodes, the data exists only in backups.'
 
-async function explainSalvage(
-  directory: string,
-  { identity }: Examination,
-  salvaged: Salvage,
-): Promise<string> {
-  const { describeLoss } = await import('../../../storage/recovery/salvage.ts')
+function explainSalvage(directory: string, { identity }: Examination, salvaged: Salvage): string {
   const data = `--data ${quote(directory)}`
   return (
     `The state (${salvaged.stateDirectory}) is intact. If no other node has the data, ` +
@@ -218,7 +212,7 @@ async function explainSalvage(
     (identity === undefined
       ? ''
       : `, and \`balsa recover ${data} --force-new-cluster --allow-lost-log\` makes it a new cluster`) +
-    `. ${describeLoss(salvaged)}`
+    `. ${salvaged.loss}`
   )
 }
 
@@ -239,7 +233,7 @@ async function handleLostPromises(
   salvaged?: Salvage,
 ): Promise<Report> {
   const { identity, damage, verdict } = found
-  const lastResort = salvaged === undefined ? ONLY_BACKUPS : await explainSalvage(directory, found, salvaged)
+  const lastResort = salvaged === undefined ? ONLY_BACKUPS : explainSalvage(directory, found, salvaged)
   const isDisplaced = damage === undefined && verdict!.displaced
   const report = {
     ...identityFields(directory, identity),
@@ -411,7 +405,6 @@ async function forceNewCluster(
   salvaged?: Salvage,
 ): Promise<Report> {
   const { latestState } = await import('../../../storage/recovery/contents.ts')
-  const { describeLoss } = await import('../../../storage/recovery/salvage.ts')
   const { archiveAndStandby } = salvaged ?? (await latestState(disk, systemClock({ keepAlive: true }), log!))
   const incomplete = incompleteWarning(archiveAndStandby, 'It')
   const { following } = archiveAndStandby
@@ -419,7 +412,7 @@ async function forceNewCluster(
   const found =
     (salvaged === undefined
       ? `The directory is intact. Its last entry has term ${term} and index ${index}.`
-      : `${findingOf(damage!.error)}. The state (${salvaged.stateDirectory}) is intact. ${describeLoss(salvaged)}`) +
+      : `${findingOf(damage!.error)}. The state (${salvaged.stateDirectory}) is intact. ${salvaged.loss}`) +
     (verdict === undefined
       ? ''
       : ` However, other nodes know of writes that it is missing: ${verdict.finding}`) +
@@ -437,7 +430,7 @@ async function forceNewCluster(
       ...report,
       meaning:
         'If a majority of nodes is permanently lost, this directory can become a new cluster with this node as ' +
-        'its only member. All of its data is kept. Writes that only the lost nodes had are lost, even if they ' +
+        `its only member. All of its ${salvaged ? 'remaining ' : ''}data is kept. Writes that only the lost nodes had are lost, even if they ` +
         'were acknowledged. The latest entries are kept, even if they were never acknowledged.',
       remedy:
         'If more than one directory survived, run this command on each. Pick the one whose last entry has the ' +
