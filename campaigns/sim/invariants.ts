@@ -99,6 +99,12 @@ export class Invariants {
         `${id} restarted at entry ${appliedIndex}, before checkpoint ${node.checkpointIndex}`,
       )
     }
+    // A start may trim the log to a checkpoint that the crash interrupted, but that turned out to be complete.
+    if (node.boundaryIndex > appliedIndex)
+      this.#fail(
+        'compaction',
+        `${id} restarted at entry ${appliedIndex}, but its log starts after ${node.boundaryIndex}`,
+      )
     if (appliedIndex > this.committedIndex) {
       this.#fail('state machine safety', `${id} applied entry ${appliedIndex}, which no node has committed`)
     }
@@ -318,7 +324,7 @@ export class Invariants {
     if (stateDirectory !== node.stateDirectory) {
       node.stateDirectory = stateDirectory
       node.checkpointIndex = boundary.index
-    } else if (boundary.index > node.checkpointIndex) {
+    } else if (node.up && boundary.index > node.checkpointIndex) {
       this.#fail(
         'compaction',
         `the log of ${node.id} starts after ${boundary.index}, but its checkpoint is at ${node.checkpointIndex}`,
