@@ -190,8 +190,8 @@ export const SEGMENTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/replica/state/log-repair.ts',
-        find: 'if (files === undefined || ',
-        replace: 'if (files !== undefined || ',
+        find: 'if (!(await this.#repair)) return read()',
+        replace: 'if (await this.#repair) throw result\n      return read()',
       },
     ],
     caughtBy: tests('evidence/running-node.slow'),
