@@ -193,6 +193,7 @@ const ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
   'cli/keys/undo.slow': ['import --skip-conflicts'],
   'cli/keys/wrapped-command.slow': ['lock --grace', 'elect --grace'],
   'cluster/long/damage': ['recover --set-aside --rebuild'],
+  'evidence/data-directory.slow': ['backup --allow-lost-log', 'recover --allow-lost-log'],
   'requests/tokens/cluster.slow': ['user revoke-token', 'auth withdraw-key', 'auth refuse-old-tokens'],
   'standby/recovery.slow': ['follow --prefix --promote --recopy'],
 }

@@ -71,8 +71,8 @@ export class LogRepair {
     if (lost === undefined || driver.isStopped) return false
     driver.compact(lost.checkpoint)
     files.trimLost(lost)
-    while (files.isTrimmingLost && !driver.isStopped) await sleep(clock, TRIM_POLL_MS)
-    if (!files.isTrimmingLost) warnOfLoss(logger, lost)
+    while (files.lostUpTo !== undefined && !driver.isStopped) await sleep(clock, TRIM_POLL_MS)
+    if (files.lostUpTo === undefined) warnOfLoss(logger, lost)
     return !driver.isStopped
   }
 

@@ -257,7 +257,7 @@ export class LevelLogStore implements LogStore {
   }
 
   get trimReady(): boolean {
-    return this.#trimBatch !== undefined || this.files.isTrimmingLost
+    return this.#trimBatch !== undefined || this.files.lostUpTo !== undefined
   }
 
   async close(): Promise<void> {

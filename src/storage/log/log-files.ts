@@ -28,10 +28,6 @@ export class LevelLogFiles implements LogFiles {
     this.#log = log
   }
 
-  get isTrimmingLost(): boolean {
-    return this.lostUpTo !== undefined
-  }
-
   async verify(pace: Pace): Promise<void> {
     const log = this.#log
     await log.segments.verifyFiles(log.state().batchNumber, pace)

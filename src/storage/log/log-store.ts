@@ -107,6 +107,6 @@ export interface LogFiles {
   findLost(checkpoint: LogPosition, pace: Pace): Promise<LostSegments | undefined>
   /** Makes an append trim the log to the checkpoint, and set the segments aside. Verify the whole state first. */
   trimLost(lost: LostSegments): void
-  /** True until that is durable. Until then, a read may fail. */
-  readonly isTrimmingLost: boolean
+  /** That checkpoint, until the trim is durable. Until then, a read may fail. */
+  readonly lostUpTo: LogPosition | undefined
 }
