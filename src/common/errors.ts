@@ -406,17 +406,6 @@ export class NotReadyError extends StopError {
 /** Data that was synced to the data directory is missing or corrupt. The message says which data, and what to do. */
 export class DamagedDataError extends StopError {
   readonly exitCode = 4
-  readonly #finding: string
-
-  constructor(finding: string, options: { cause?: unknown; advice?: string } = {}) {
-    super(options.advice === undefined ? finding : `${finding}. ${options.advice}`, options)
-    this.#finding = finding
-  }
-
-  /** The message without its advice, for damage that does not stop the node. */
-  get finding(): string {
-    return this.#finding
-  }
 }
 
 /** A disk write failed. The node stops, because it cannot know whether the data was written. */

@@ -76,12 +76,22 @@ export function openFailure(error: unknown, location: string, isNew = false): St
 }
 
 const DAMAGE_ADVICE =
-  'The node will not serve damaged data. Run `balsa recover --data DIR` for a diagnosis and repair options; ' +
+  '. The node will not serve damaged data. Run `balsa recover --data DIR` for a diagnosis and repair options; ' +
   'keep the directory for inspection until then.'
+
+/** The descriptions of the errors from `damaged`. A property would become part of the public class. */
+const FINDINGS = new WeakMap<DamagedDataError, string>()
 
 /** Creates a DamagedDataError that describes the damage and what to do about it. */
 export function damaged(description: string, cause?: unknown): DamagedDataError {
-  return new DamagedDataError(description, { cause, advice: DAMAGE_ADVICE })
+  const error = new DamagedDataError(`${description}${DAMAGE_ADVICE}`, { cause })
+  FINDINGS.set(error, description)
+  return error
+}
+
+/** Returns the description in an error from `damaged`, for damage that does not stop the node. */
+export function findingOf(error: DamagedDataError): string {
+  return FINDINGS.get(error) ?? error.message
 }
 
 /** Resolves to the error if that is damage. Rejects with any other, such as an I/O or permission error. */

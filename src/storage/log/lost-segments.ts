@@ -2,7 +2,7 @@
 // has no others.
 import { DamagedDataError } from '../../common/errors.ts'
 import type { LogIndex, LogPosition } from '../../raft/types.ts'
-import { orDamage } from '../disk-failure.ts'
+import { findingOf, orDamage } from '../disk-failure.ts'
 import type { Pace } from '../disk.ts'
 import type { LostSegments } from './log-store.ts'
 import { entriesOf } from './log-suffix.ts'
@@ -39,7 +39,7 @@ export async function findLostSegments(
     first && {
       checkpoint,
       segments: lost,
-      finding: `${lost.map(segmentName).join(', ')} (${first.finding})`,
+      finding: `${lost.map(segmentName).join(', ')} (${findingOf(first)})`,
     }
   )
 }

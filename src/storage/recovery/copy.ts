@@ -2,6 +2,7 @@ import type { Clock } from '../../common/clock.ts'
 import { DamagedDataError, WrongDirectoryError } from '../../common/errors.ts'
 import type { KvStateMachine } from '../../kv/state-machine.ts'
 import type { BackupHead } from '../../wire/admin/cluster.ts'
+import { findingOf } from '../disk-failure.ts'
 import type { NodeDisk } from '../node-disk.ts'
 import { unusedStateName } from '../state/state-directories.ts'
 import type { StateStore } from '../state/state-store.ts'
@@ -78,7 +79,7 @@ async function salvageIfAllowed(
   if (found === undefined) throw damage
   if (isAllowed) return found
   throw new DamagedDataError(
-    `${damage.finding}. The state is intact, so add --allow-lost-log to back it up anyway. ${found.loss}`,
+    `${findingOf(damage)}. The state is intact, so add --allow-lost-log to back it up anyway. ${found.loss}`,
     { cause: damage },
   )
 }

@@ -3,7 +3,7 @@ import { DamagedDataError, WrongDirectoryError, type OlderCopyError } from '../.
 import { KvStateMachine } from '../../kv/state-machine.ts'
 import { LOG_START, type LogPosition, type NodeId } from '../../raft/types.ts'
 import { checkAnchor } from '../data-directory.ts'
-import { damaged } from '../disk-failure.ts'
+import { damaged, findingOf } from '../disk-failure.ts'
 import type { Database, Disk } from '../disk.ts'
 import { randomIncarnation, inspectIdentity, type DirectoryIdentity } from '../identity.ts'
 import { LevelLogStore } from '../log/level-log-store.ts'
@@ -85,7 +85,7 @@ export async function examine(disk: Disk, clock: Clock, options = { former: fals
       .open({ tailBytes: 0, anchorIndex: state.applied.index, checkpoint })
       .catch((error: unknown) => {
         if (state.error === undefined || !(error instanceof DamagedDataError)) throw error
-        throw damaged(`${error.finding}. The state is damaged too: ${state.error.finding}`, error)
+        throw damaged(`${findingOf(error)}. The state is damaged too: ${findingOf(state.error)}`, error)
       })
     const { stateDirectory } = recovered
     const log: IntactLog = {

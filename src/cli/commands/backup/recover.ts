@@ -24,6 +24,7 @@ import {
 import { readRootPassword } from '../../input/password-input.ts'
 import { showProgress, type Progress } from '../../output/progress.ts'
 import { interruptible } from '../../signals.ts'
+import { findingOf } from '../../../storage/disk-failure.ts'
 
 interface RecoverFlags extends IncompleteFlag {
   readonly data?: string
@@ -411,7 +412,7 @@ async function forceNewCluster(
   const found =
     (salvaged === undefined
       ? `The directory is intact. Its last entry has term ${term} and index ${index}.`
-      : `${damage!.error.finding}. The state (${salvaged.stateDirectory}) is intact. ${salvaged.loss}`) +
+      : `${findingOf(damage!.error)}. The state (${salvaged.stateDirectory}) is intact. ${salvaged.loss}`) +
     (verdict === undefined
       ? ''
       : ` However, other nodes know of writes that it is missing: ${verdict.finding}`) +
