@@ -55,13 +55,18 @@ export class ReadRounds {
     return this.#context
   }
 
+  /** Takes a context without starting a round. A reply with it confirms the earlier rounds, like any other. */
+  newContext(): number {
+    return ++this.#context
+  }
+
   add(id: number, isEarly = false): void {
     this.#waiting.push(id)
     this.#flow.hasWaiting = true
     if (isEarly) this.#early.add(id)
   }
 
-  /** Requests a round on behalf of a follower. Returns the context that the round will have. */
+  /** Requests a round on behalf of a follower. Returns a context that no heartbeat has had yet. */
   request(): number {
     this.#flow.hasWaiting = true
     return this.#context + 1

@@ -71,6 +71,19 @@ describe('replication (§10.2.2)', () => {
     }
   })
 
+  it('sends more once a heartbeat shows that the entries have arrived, without committing them', () => {
+    const lone = leader({ raft: { inFlightTicks: 4, maxInFlightBytes: 8_000_000, maxTailBytes: 8_000_000 } })
+    lone.server.propose(...Array.from({ length: 10 }, () => command(`set k ${'x'.repeat(300_000)}`)))
+    const [append, ping] = lone.sent().filter(({ to }) => to === 'n2')
+    assert.ok(append?.type === 'append' && ping?.type === 'heartbeat')
+    const { term, commitIndex } = lone.view
+    const sentAfter = (readContext: number) =>
+      appends(lone.receive(heartbeatReply({ term, readContext }))).flatMap(({ entries }) => entries).length
+    assert.equal(sentAfter(ping.readContext - 1), 0, 'the reply to an earlier heartbeat')
+    assert.equal(sentAfter(ping.readContext + 1), 4, 'the reply to a later one, if its own was lost')
+    assert.equal(lone.view.commitIndex, commitIndex)
+  })
+
   it('in-flight appends stay within the entry and byte limits', () => {
     const size = entriesOfTerms([1])[0]!.encoded.length
     for (const raft of [{ maxInFlightEntries: 3 }, { maxInFlightBytes: 2.5 * size }]) {

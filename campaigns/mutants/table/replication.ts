@@ -29,11 +29,35 @@ export const REPLICATION: readonly Mutant[] = [
     edits: [
       {
         file: 'src/client/dispatch/write-window.ts',
-        find: `>= this.#window.bytes\n`,
-        replace: `>= 1000 * this.#window.bytes\n`,
+        find: `this.#window.room <= 0`,
+        replace: `this.#window.room <= -1e9`,
       },
     ],
     caughtBy: swarm('bandwidth', 'no archive', 'no standby', 'no leases', 'no semaphores'),
+  },
+  {
+    name: 'leader-takes-disk-for-link',
+    mistake: "A follower's slow syncs shrink its send window, so that it falls behind",
+    edits: [
+      {
+        file: 'src/raft/leader.ts',
+        find: `if (progress.hasPings) {`,
+        replace: `if (progress.hasPings && reply.term < 0) {`,
+      },
+    ],
+    caughtBy: tests('replica/flow/slow-syncs'),
+  },
+  {
+    name: 'client-takes-disk-for-link',
+    mistake: "Slow commits shrink the library's send window",
+    edits: [
+      {
+        file: 'src/client/dispatch/write-window.ts',
+        find: `if (hasRoom) for`,
+        replace: `if (hasRoom && holdings.length < 0) for`,
+      },
+    ],
+    caughtBy: tests('replica/flow/slow-syncs'),
   },
   {
     name: 'old-term-committed-by-counting',

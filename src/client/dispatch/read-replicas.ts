@@ -4,7 +4,7 @@ import type { Holdings } from '../../wire/exchange/fast-writes.ts'
 import { kinshipOf } from '../../wire/admin/kinship.ts'
 import type { TopologyUpdater } from '../search/updater.ts'
 import type { MemberStreams } from './member-streams.ts'
-import { type NodeStream, PING } from './node-stream.ts'
+import type { NodeStream } from './node-stream.ts'
 
 /** How long to avoid a member that failed a read, in milliseconds. A silent stream is closed before this expires. */
 const AVOID_MS = 3000
@@ -131,8 +131,7 @@ export class ReadReplicas {
     if (!trips.isPending && now - trips.sentAt >= PROBE_INTERVAL_MS) {
       trips.sentAt = now
       trips.isPending = true
-      stream.add({ id: PING_ID, body: PING }, 0)
-      stream.flush()
+      stream.ping(PING_ID)
     }
     return Math.min(...trips.samplesMs)
   }

@@ -1,49 +1,60 @@
 import type { Clock } from '../../common/clock.ts'
-import { MIN_WINDOW_BYTES, SendWindow, WINDOW_MS } from '../../raft/send-window.ts'
-import type { ServerResponse } from '../../wire/exchange/frames.ts'
+import { type Mark, SendWindow, WINDOW_MS } from '../../raft/send-window.ts'
+import type { ServerFrame } from '../../wire/exchange/frames.ts'
 
-/** One write in this many bytes is tracked, so that small ones cost next to nothing. */
-const MARK_BYTES = MIN_WINDOW_BYTES / 4
+/** A quick reply shows that the leader had room for the writes so far, but not for how many more. */
+const MAX_GROWTH = 2
 
 /**
- * Limits the writes in flight on one stream, so that the client's reads and renewals do not wait long behind them. A
- * stream is ordered, so the response to a write shows that all earlier ones have arrived.
+ * Limits the writes in flight on one stream, so that the client's reads and renewals do not wait long behind them.
+ *
+ * A write stops counting when it gets its response, or earlier if a ping finds that the leader has it and has room for
+ * more. So a slow commit does not limit the stream, while writes that the leader could only queue stay in the library.
+ * A ping has the id of the write that it follows.
  */
 export class WriteWindow {
   readonly #clock: Pick<Clock, 'now'>
   readonly #window: SendWindow
-  /** The bytes that had been sent up to each tracked write, by its id. */
-  readonly #marks = new Map<number, number>()
-  #sentBytes = 0
-  #markedBytes = 0
-  #arrivedBytes = 0
+  readonly #ping: (id: number) => void
+  /** The tracked writes that await their responses, by id. */
+  readonly #marks = new Map<number, Mark>()
+  #newestId = 0
 
   /** @param latencyMs the stream's round trip, which no smaller window would shorten */
-  constructor(clock: Pick<Clock, 'now'>, latencyMs: number) {
+  constructor(clock: Pick<Clock, 'now'>, latencyMs: number, ping: (id: number) => void) {
     this.#clock = clock
-    this.#window = new SendWindow(WINDOW_MS + Math.min(latencyMs, WINDOW_MS), Infinity)
+    this.#window = new SendWindow(WINDOW_MS + Math.min(latencyMs, WINDOW_MS), MAX_GROWTH)
+    this.#ping = ping
   }
 
   get isFull(): boolean {
-    return this.#markedBytes - this.#arrivedBytes >= this.#window.bytes
+    return this.#window.room <= 0
   }
 
   sent(id: number, bytes: number): void {
-    this.#sentBytes += bytes
-    if (this.#sentBytes - this.#markedBytes < MARK_BYTES) return
-    this.#marks.set(id, (this.#markedBytes = this.#sentBytes))
-    const inFlightBytes = this.#sentBytes - this.#arrivedBytes
-    if (inFlightBytes >= MIN_WINDOW_BYTES) this.#window.sent(id, inFlightBytes, this.#clock.now())
+    const mark = this.#window.sent(bytes, this.#clock.now())
+    if (mark === undefined) return
+    this.#marks.set(id, mark)
+    this.#newestId = id
+    if (mark.needsPing) this.#ping(id)
   }
 
-  responded(responses: readonly ServerResponse[]): void {
+  received({ responses, holdings, hasRoom }: ServerFrame): void {
     if (this.#marks.size === 0) return
+    if (hasRoom) for (const { notHeld } of holdings) for (const id of notHeld) this.#arrived(id)
     for (const { id } of responses) {
-      const mark = this.#marks.get(id)
-      if (mark === undefined) continue
+      this.#arrived(id)
       this.#marks.delete(id)
-      this.#arrivedBytes = Math.max(this.#arrivedBytes, mark)
-      if (id === this.#window.timed?.id) this.#window.measure(this.#clock.now())
     }
+  }
+
+  /** Call for each keepalive. A leader that had no room at the last ping may have some by now. */
+  poll(): void {
+    if (this.isFull) this.#ping(this.#newestId)
+  }
+
+  #arrived(id: number): void {
+    const mark = this.#marks.get(id)
+    if (mark !== undefined) this.#window.arrived(mark, this.#clock.now())
   }
 }

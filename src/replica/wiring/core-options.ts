@@ -45,7 +45,8 @@ export function coreOptions(config: NodeConfig, { initial, seed, heldWrites }: C
     maxAppendBytes: MAX_APPEND_BYTES,
     maxInFlightBytes: bufferBytes('entriesInFlight', config),
     maxInFlightEntries: MAX_IN_FLIGHT_ENTRIES,
-    inFlightTicks: Math.ceil(WINDOW_MS / tickMs),
+    // Any measured time counts as at least one tick, so a window with a target of one could not grow.
+    inFlightTicks: Math.max(2, Math.ceil(WINDOW_MS / tickMs)),
     maxTailBytes: config.logTailBytes,
     maxApplyBytes: MAX_APPLY_BYTES,
     seed,

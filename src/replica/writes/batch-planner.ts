@@ -1,4 +1,4 @@
-import { MIN_WINDOW_BYTES } from '../../raft/send-window.ts'
+import { MIN_WINDOW_BYTES, WINDOW_MS } from '../../raft/send-window.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
 import type { Acknowledger } from './acknowledger.ts'
 
@@ -39,6 +39,12 @@ const MAX_BATCH_WAIT_MS = 25
  */
 const MIN_BUSY_SHARE = 0.4
 
+/**
+ * A batch is limited to the room on the links, because the next one can follow as soon as there is more. If a write to
+ * the log takes this many milliseconds, it cannot, and the links would be idle for much of the time.
+ */
+const SLOW_WRITE_MS = WINDOW_MS / 4
+
 /** Why writes wait for the next batch, in the order in which `decide` checks. */
 export const WAIT_REASONS = Object.freeze([
   'weight',
@@ -66,6 +72,8 @@ export interface LeaderState {
   isTransferring: boolean
   /** True while the log is being written, so that another batch could only wait for the next write. */
   readonly isWritingLog: boolean
+  /** How long the last write to the log took. */
+  readonly logWriteMs: number
   /** True if committed entries have not been applied yet. */
   readonly hasUnapplied: boolean
   /** True if one turn was not enough to apply them. */
@@ -151,7 +159,7 @@ export class BatchPlanner {
   split(queued: readonly PendingWrite[], queuedBytes: number, leader: LeaderState): Split | undefined {
     let maxBytes =
       queued.length > SHARED_BATCH_WRITES ? this.#batchBytes(queued, queuedBytes) : MAX_BATCH_BYTES
-    if (queuedBytes > MIN_WINDOW_BYTES)
+    if (queuedBytes > MIN_WINDOW_BYTES && leader.logWriteMs < SLOW_WRITE_MS)
       maxBytes = Math.min(maxBytes, Math.max(leader.sendableBytes, MIN_WINDOW_BYTES))
     if (this.#trialBatches > 0) this.#trialBatches--
     const split = queuedBytes <= maxBytes ? undefined : fairBatch(queued, maxBytes)

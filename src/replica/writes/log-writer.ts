@@ -65,6 +65,11 @@ export class LogWriter {
     return this.#inFlightWrites + this.#writes.length === 0 ? this.#stopwatch.runningMs : 0
   }
 
+  /** The duration of the last write. */
+  get lastMs(): number {
+    return this.#stopwatch.lastMs
+  }
+
   /** Resolves when the write in progress has finished, successfully or not. */
   get last(): Promise<void> {
     return this.#last

@@ -237,6 +237,8 @@ export interface ServerFrame {
   /** Only on `Raft.Forward`, with write results: the sender's applied index and its term. Otherwise 0. */
   readonly applied: number
   readonly term: number
+  /** With the reply to a ping: true if few writes are queued at the node. Older nodes do not say. */
+  readonly hasRoom: boolean
 }
 
 const serverHello = message<ServerHello>({
@@ -304,6 +306,7 @@ export function readFrameParts(
 export class ServerFrameWriter {
   #writer = new Writer(0)
   #count = 0
+  #hasRoom = false
   readonly #holdings = new HoldingsWriter(3)
 
   /** The number of bytes collected since the last `take`. */
@@ -353,6 +356,12 @@ export class ServerFrameWriter {
     this.#holdings.notHeld(id)
   }
 
+  /** Adds the reply to a ping. The last one decides the frame's `hasRoom`. */
+  pinged(id: number, hasRoom: boolean): void {
+    this.notHeld(id)
+    this.#hasRoom = hasRoom
+  }
+
   /** True if there is nothing to send. */
   get empty(): boolean {
     return this.#count === 0 && this.#holdings.empty
@@ -361,6 +370,8 @@ export class ServerFrameWriter {
   /** Returns a frame with everything collected, and starts the next one. For the parameters, see `ServerFrame`. */
   take(applied = 0, term = 0): Uint8Array {
     this.#holdings.write(this.#writer)
+    if (this.#hasRoom) this.#writer.uint(6, 1)
+    this.#hasRoom = false
     if (applied > 0) {
       this.#writer.uint(4, applied)
       this.#writer.uint(5, term)
@@ -394,6 +405,7 @@ export function decodeServerFrame(bytes: Uint8Array): ServerFrame {
   const held: Holdings[] = []
   let applied = 0
   let term = 0
+  let hasRoom = false
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x12) {
       assertRoom(responses.length, 'responses')
@@ -404,9 +416,10 @@ export function decodeServerFrame(bytes: Uint8Array): ServerFrame {
     } else if (tag === 0x0a) hello = serverHello.read(reader)
     else if (tag === APPLIED_TAG) applied = reader.uint()
     else if (tag === 0x28) term = reader.uint()
+    else if (tag === 0x30) hasRoom = reader.uint() !== 0
     else reader.skip(tag)
   }
-  return { hello, responses, holdings: held, applied, term }
+  return { hello, responses, holdings: held, applied, term, hasRoom }
 }
 
 const UNKNOWN_RESPONSE: ErrorDetail = Object.freeze({

@@ -4,6 +4,7 @@ export const IDLE: LeaderState = {
   sendableBytes: Infinity,
   isTransferring: false,
   isWritingLog: false,
+  logWriteMs: 0,
   hasUnapplied: false,
   isApplierBehind: false,
   busyMs: undefined,

@@ -180,6 +180,11 @@ export class FrameResponder implements Responder<CommandResult | ReadResponse> {
     this.#flushSoon()
   }
 
+  pinged(id: number): void {
+    this.#responses.pinged(id, this.#host.replica.isQueueShort)
+    this.#flushSoon()
+  }
+
   /** A microtask runs after the driver's cycle has finished, when all of its responses are buffered. */
   #flushSoon(): void {
     if (this.#responses.size >= FRAME_BYTES) this.#flush()

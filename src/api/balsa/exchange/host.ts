@@ -10,7 +10,15 @@ export interface ExchangeHost {
   readonly id: NodeId
   readonly replica: Pick<
     Replica,
-    'applied' | 'cluster' | 'isLagging' | 'isStale' | 'leaderHint' | 'memberChanges' | 'status' | 'store'
+    | 'applied'
+    | 'cluster'
+    | 'isLagging'
+    | 'isQueueShort'
+    | 'isStale'
+    | 'leaderHint'
+    | 'memberChanges'
+    | 'status'
+    | 'store'
   >
   readonly router: Pick<Router, 'observer' | 'submit'>
   readonly admission: Admission

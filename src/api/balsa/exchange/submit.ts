@@ -16,6 +16,7 @@ export function submit(
   responder: FrameResponder,
 ): void {
   const { router } = host
+  if (body.type === 'hold' && body.command.length === 0) return responder.pinged(id)
   switch (body.type) {
     case 'command':
     case 'hold': {

@@ -1,0 +1,15 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { LoadedCluster } from './loaded-cluster.ts'
+
+// The whole table is in disks-and-links.slow.test.ts.
+describe('syncs of 800 ms', () => {
+  for (const slow of ['one follower', 'all'] as const)
+    it(`at ${slow} do not hold up 1 MB/s`, () =>
+      LoadedCluster.run({}, (cluster) => {
+        cluster.set({ syncMs: 800, slow })
+        cluster.writeSteadily(1_000_000, 50_000)
+        const { writeMs, lagMs } = cluster.observe(10_000)
+        assert.ok(writeMs < 3000 && lagMs < 2000, `a write took ${writeMs} ms, with a lag of ${lagMs} ms`)
+      }))
+})
