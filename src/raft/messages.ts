@@ -56,7 +56,7 @@ export interface Heartbeat extends Envelope {
   readonly type: 'heartbeat'
   /** Never beyond the last entry that the follower is known to have. */
   readonly leaderCommit: LogIndex
-  /** The newest read round that needs confirmation from a majority. */
+  /** Returned in the reply. It identifies the newest read round, or a ping of the send window. */
   readonly readContext: number
   /** The leader's current time, if it wants the receiver to abstain from voting for an election timeout (§6.4.1). */
   readonly leaseFrom?: number

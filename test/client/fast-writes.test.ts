@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Holding } from '../../src/wire/exchange/fast-writes.ts'
 import { ServerFrameWriter } from '../../src/wire/exchange/frames.ts'
-import { FakeCluster, type FakeNode, Outcome } from './support.ts'
+import { FakeCluster, type FakeNode, isPing, Outcome } from './support.ts'
 
 const HOLDING: Holding = { term: 1, configuration: 0, rights: 0, quorum: 0 }
 
@@ -15,10 +15,10 @@ function hold(node: FakeNode, holding: Holding): void {
 
 describe("a client's fast write", () => {
   /** A client with open streams to all nodes, whose leader stops responding. */
-  async function ready(): Promise<{ cluster: FakeCluster; put: () => Outcome<unknown> }> {
+  async function ready(): Promise<{ cluster: FakeCluster; put: (value?: Buffer) => Outcome<unknown> }> {
     const cluster = new FakeCluster()
     const client = cluster.client({ timeoutMs: 60_000 })
-    const put = (): Outcome<unknown> => new Outcome(client.put('k', 'v', { fast: true }))
+    const put = (value = Buffer.from('v')) => new Outcome(client.put('k', value, { fast: true }))
     put()
     await cluster.clock.advance(20)
     cluster.n1.handler = () => undefined
@@ -39,6 +39,23 @@ describe("a client's fast write", () => {
     hold(n1, { ...HOLDING, quorum: 3 })
     await clock.advance(5)
     assert.equal(written.settled, true)
+  })
+
+  it("does not make the leader look silent once it has returned the client's next ping", async () => {
+    const { cluster, put } = await ready()
+    const { clock, store, n1 } = cluster
+    n1.pingMs = 60_000
+    put(Buffer.alloc(200_000))
+    await clock.advance(5)
+    const [write, ping] = n1.requests.slice(-2)
+    const writer = new ServerFrameWriter()
+    writer.held(write!.id, { ...HOLDING, quorum: 3 })
+    writer.pinged(ping!.id, true)
+    n1.sendRaw(writer.take())
+    n1.respond([write!.id, store.run(write!)])
+    const { connects, openStreams } = n1
+    await clock.advance(10_000)
+    assert.deepEqual([isPing(ping!), n1.connects, n1.openStreams], [true, connects, openStreams])
   })
 
   it('is not completed by copies from an expired session', async () => {

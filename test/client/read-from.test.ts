@@ -1,18 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { ReadFrom, ReadOptions } from '../../src/client/calls/arguments.ts'
-import { ServerFrameWriter } from '../../src/wire/exchange/frames.ts'
 import { error, FakeCluster, type FakeNode, type Handler, Outcome } from './support.ts'
 
-/** Serves all reads, and responds to pings after `pingMs`. */
-function replica(node: FakeNode, pingMs = 0): Handler {
-  return (request) => {
-    if (request.body.type !== 'hold') return node.cluster.store.run(request)
-    const writer = new ServerFrameWriter()
-    writer.notHeld(request.id)
-    node.clock.after(pingMs, () => node.sendRaw(writer.take()))
-    return undefined
-  }
+/** Serves all reads. */
+function replica(node: FakeNode): Handler {
+  return (request) => node.cluster.store.run(request)
 }
 
 /** n1 is the leader. The client discovers the learner n4 through the other nodes. */
@@ -134,10 +127,10 @@ describe('readFrom', () => {
 
   it('uses the nearest member, and notices when that changes', async () => {
     const { clock, read, n1, n3, n4 } = await connected('nearest', ({ members }) => {
-      for (const [i, node] of members.entries()) node.handler = replica(node, [30, 20, 10, 5][i])
+      for (const [i, node] of members.entries()) node.pingMs = [30, 20, 10, 5][i]!
     })
     assert.deepEqual(await read(4), [0, 0, 0, 4])
-    n4.handler = replica(n4, 40)
+    n4.pingMs = 40
     for (let i = 0; i < 3; i++) {
       await clock.advance(2000)
       assert.deepEqual(await read(4), [0, 0, 0, 4], 'one slow ping proves nothing')
@@ -145,7 +138,7 @@ describe('readFrom', () => {
     assert.deepEqual(await read(4), [0, 0, 4, 0])
     n3.kill()
     assert.deepEqual(await read(4), [0, 4, 0, 0])
-    n1.handler = replica(n1)
+    n1.pingMs = 0
     await read(0, 2000)
     await read(1)
     assert.deepEqual(await read(4), [4, 0, 0, 0])

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { ClientSession } from '../../src/client/dispatch/session.ts'
 import { OutcomeUnknownError } from '../../src/common/errors.ts'
 import { SkewedClock } from '../support/manual-clock.ts'
-import { error, FakeCluster, Outcome, result, warmCluster } from './support.ts'
+import { error, FakeCluster, isPing, Outcome, result, warmCluster } from './support.ts'
 
 describe('ClientSession', () => {
   it('numbers writes from 1', () => {
@@ -68,20 +68,21 @@ describe("a client's session", () => {
     n1.frames.length = 0
     n1.handler = () => undefined
     const puts = Array.from({ length: 3000 }, (_, index) => new Outcome(client.put(`k${index}`, '')))
+    const writes = () => n1.requests.filter((request) => !isPing(request)).map(({ id }) => id)
     await clock.advance(20)
-    assert.equal(n1.requests.length, 2048)
+    assert.equal(writes().length, 2048)
     // Responses to writes other than the first do not make room.
     const answer = (ids: number[]) =>
       n1.respond(...ids.map((id) => [id, result({ revision: 1, succeeded: true })] as [number, never]))
-    const ids = n1.requests.map(({ id }) => id)
+    const ids = writes()
     answer(ids.slice(1))
     await clock.advance(20)
-    assert.equal(n1.requests.length, 2048)
+    assert.equal(writes().length, 2048)
     answer(ids.slice(0, 1))
     await clock.advance(20)
-    assert.equal(n1.requests.length, 3000)
+    assert.equal(writes().length, 3000)
     assert.equal(n1.commands.at(-1)!.firstUnacked, 2050)
-    answer(n1.requests.slice(2048).map(({ id }) => id))
+    answer(writes().slice(2048))
     await clock.advance(20)
     assert.ok(puts.every((put) => put.value))
   })
