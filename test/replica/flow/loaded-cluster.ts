@@ -37,11 +37,17 @@ export interface Outcome {
   /** The longest time of a write, and of a read by the writer or by another client. */
   writeMs: number
   readMs: number
+  /** The longest time of a small write by that other client. */
+  smallWriteMs: number
   /** The longest time for which an acknowledged write was missing from a follower's disk. */
   lagMs: number
 }
 
-/** Three whole nodes and library clients in virtual time. One client writes, and it and another one keep reading. */
+type CallKind = 'writeMs' | 'readMs' | 'smallWriteMs'
+
+const NO_OUTCOME: Outcome = { bytesPerSecond: 0, writeMs: 0, readMs: 0, smallWriteMs: 0, lagMs: 0 }
+
+/** Three whole nodes and library clients in virtual time. One client writes a lot, and another one a little. Both keep reading. */
 export class LoadedCluster {
   readonly #events = new Events()
   readonly #network = new Network(this.#events, new Rng(1), 0.05, { delivered: ignore, lost: ignore })
@@ -50,12 +56,12 @@ export class LoadedCluster {
   readonly #process = new Process('writer', this.#events)
   readonly #writer = this.#connect(this.#process)
   /** The start of each call in progress. */
-  readonly #calls = { writeMs: new Set<{ at: number }>(), readMs: new Set<{ at: number }>() }
+  readonly #calls = new Set<{ readonly kind: CallKind; readonly at: number }>()
   readonly #commits: { readonly at: number; readonly index: number }[] = []
   readonly #errors: unknown[] = []
   #leader = ''
   #writtenBytes = 0
-  #outcome: Outcome = { bytesPerSecond: 0, writeMs: 0, readMs: 0, lagMs: 0 }
+  #outcome: Outcome = { ...NO_OUTCOME }
 
   static run(settings: Partial<NodeConfig>, script: (cluster: LoadedCluster) => void): Promise<void> {
     return outsidePromises(() => {
@@ -104,7 +110,7 @@ export class LoadedCluster {
 
   /** Lets time pass. No call may fail, and the leader must stay. */
   observe(milliseconds: number): Outcome {
-    const outcome = (this.#outcome = { bytesPerSecond: 0, writeMs: 0, readMs: 0, lagMs: 0 })
+    const outcome = (this.#outcome = { ...NO_OUTCOME })
     this.#writtenBytes = 0
     for (let elapsed = 0; elapsed < milliseconds; elapsed += SAMPLE_MS) {
       this.#advance(SAMPLE_MS)
@@ -122,8 +128,7 @@ export class LoadedCluster {
     const stored = Math.min(...followers.map(({ matchIndex }) => matchIndex))
     const missing = this.#commits.find(({ index }) => index > stored)
     outcome.lagMs = Math.max(outcome.lagMs, now - (missing?.at ?? now))
-    for (const kind of ['writeMs', 'readMs'] as const)
-      for (const { at } of this.#calls[kind]) outcome[kind] = Math.max(outcome[kind], now - at)
+    for (const { kind, at } of this.#calls) outcome[kind] = Math.max(outcome[kind], now - at)
   }
 
   /** The value is only compared with, so that it does not fill the state. */
@@ -132,12 +137,19 @@ export class LoadedCluster {
     this.#writtenBytes += valueBytes
   }
 
-  async #time(kind: 'writeMs' | 'readMs', result: Promise<unknown>): Promise<void> {
-    const call = { at: this.#events.now }
-    this.#calls[kind].add(call)
+  async #time(kind: CallKind, result: Promise<unknown>): Promise<void> {
+    const call = { kind, at: this.#events.now }
+    this.#calls.add(call)
     await result
-    this.#calls[kind].delete(call)
+    this.#calls.delete(call)
     this.#outcome[kind] = Math.max(this.#outcome[kind], this.#events.now - call.at)
+  }
+
+  #probe(kind: CallKind, call: () => Promise<unknown>): void {
+    this.#repeat(async () => {
+      await this.#time(kind, call())
+      await this.#process.sleep(SAMPLE_MS)
+    })
   }
 
   #repeat(step: () => Promise<unknown>): void {
@@ -161,11 +173,10 @@ export class LoadedCluster {
     for (const id of IDS) this.#events.after(0, () => void this.#startNode(id, settings))
     this.#advance(5 * (settings.electionMs ?? 1000))
     this.#leader = IDS.find((id) => this.#replicas.get(id)!.status.role === 'leader')!
-    for (const client of [this.#writer, this.#connect(new Process('reader', this.#events))])
-      this.#repeat(async () => {
-        await this.#time('readMs', client.get('key'))
-        await this.#process.sleep(SAMPLE_MS)
-      })
+    const other = this.#connect(new Process('reader', this.#events))
+    this.#probe('readMs', () => this.#writer.get('key'))
+    this.#probe('readMs', () => other.get('key'))
+    this.#probe('smallWriteMs', () => other.put('small', ''))
     this.#events.after(0, () => void this.#write(1))
     this.#advance(1000)
   }
