@@ -5,6 +5,12 @@ export const MIN_WINDOW_BYTES = 256 * 1024
 export const MARK_BYTES = MIN_WINDOW_BYTES / 4
 
 /**
+ * Pings start at this many bytes in transit, well before the window is full. Bytes that arrived long ago would otherwise
+ * count in the next measurement, and make the link look wider than it is.
+ */
+const PING_BYTES = MIN_WINDOW_BYTES / 2
+
+/**
  * How long the data in transit should take to arrive and be confirmed, in milliseconds. It must exceed the network's
  * round trip, or the window cannot grow.
  */
@@ -20,10 +26,7 @@ export interface Mark {
   /** Those of them that were not known to have arrived when it was sent. */
   readonly bytes: number
   readonly sentAt: number
-  /**
-   * True if a ping must follow it. That starts well before the window is full, because bytes that arrived long ago would
-   * otherwise count in the next measurement, and make the link look wider than it is.
-   */
+  /** True if a ping must follow it. */
   readonly needsPing: boolean
 }
 
@@ -41,17 +44,19 @@ export class SendWindow {
   /** The bytes that may be sent now. Negative if too many are in transit. */
   room = MIN_WINDOW_BYTES
   readonly #target: number
-  readonly #maxGrowth: number
   #bytes = MIN_WINDOW_BYTES
   #sent = 0
   #marked = 0
   #arrived = 0
   #measuredAt = 0
 
-  /** @param maxGrowth the maximum ratio of the window to the bytes that were timed */
-  constructor(target: number, maxGrowth = Infinity) {
+  constructor(target: number) {
     this.#target = target
-    this.#maxGrowth = maxGrowth
+  }
+
+  /** The bytes that may be sent before half of the window is used. While there are some, the link is no bottleneck. */
+  get spareBytes(): number {
+    return this.room - this.#bytes / 2
   }
 
   /** Returns a mark if the arrival of this message must be reported. */
@@ -63,17 +68,21 @@ export class SendWindow {
     this.#marked = this.#sent
     const bytes = this.#marked - this.#arrived
     this.room = this.#bytes - bytes
-    return { offset: this.#marked, bytes, sentAt: now, needsPing: bytes >= MIN_WINDOW_BYTES / 2 }
+    return { offset: this.#marked, bytes, sentAt: now, needsPing: bytes >= PING_BYTES }
   }
 
-  /** Call when a ping or an acknowledgment shows that a message has arrived, and with it all earlier ones. */
-  arrived({ offset, bytes, sentAt }: Mark, now: number): void {
+  /**
+   * Call when a ping or an acknowledgment shows that a message has arrived, and with it all earlier ones.
+   *
+   * @param maxGrowth the maximum ratio of the new window to the bytes that were timed
+   */
+  arrived({ offset, bytes, sentAt }: Mark, now: number, maxGrowth = Infinity): void {
     if (offset <= this.#arrived) return
     this.#arrived = offset
     if (bytes >= MIN_WINDOW_BYTES) {
       this.#measuredAt = now
       // The time is rounded up, because a clock may have coarse ticks.
-      const growth = Math.min(this.#target / (now - sentAt + 1), this.#maxGrowth)
+      const growth = Math.min(this.#target / (now - sentAt + 1), maxGrowth)
       this.#bytes = Math.max(Math.floor(bytes * growth), MIN_WINDOW_BYTES)
     }
     this.room = this.#bytes - (this.#marked - this.#arrived)

@@ -36,8 +36,8 @@ describe('a send window', () => {
   })
 
   it('grows no faster than it is allowed to', () => {
-    const window = new SendWindow(TARGET_MS, 2)
-    window.arrived(window.sent(MIN_WINDOW_BYTES, 0)!, 0)
+    const window = new SendWindow(TARGET_MS)
+    window.arrived(window.sent(MIN_WINDOW_BYTES, 0)!, 0, 2)
     assert.equal(window.room, 2 * MIN_WINDOW_BYTES)
   })
 

@@ -69,6 +69,8 @@ export interface Wait {
 export interface LeaderState {
   /** The bytes of new entries that a majority could be sent now. */
   readonly sendableBytes: number
+  /** How many of those bytes the links could carry without becoming the bottleneck. */
+  readonly spareBytes: number
   isTransferring: boolean
   /** True while the log is being written, so that another batch could only wait for the next write. */
   readonly isWritingLog: boolean
@@ -165,6 +167,15 @@ export class BatchPlanner {
     const split = queuedBytes <= maxBytes ? undefined : fairBatch(queued, maxBytes)
     this.#backlogged = split === undefined ? NO_SOURCES : new Set(split.rest.map(sourceOf))
     return split
+  }
+
+  /**
+   * True if more writes would be stored together with the waiting ones, and not just queue behind them. A library that
+   * is told so sends more without waiting for its responses.
+   */
+  waitsOnlyForDisks(queued: readonly PendingWrite[], queuedBytes: number, leader: LeaderState): boolean {
+    if (leader.logWriteMs < SLOW_WRITE_MS && queuedBytes > leader.spareBytes) return false
+    return queuedBytes - (queued.at(-1)?.data.length ?? 0) < MAX_BATCH_BYTES
   }
 
   /** True if the last batch left a backlog, and none of it came from this write's client. */

@@ -4,14 +4,7 @@ import type { AccessChange } from '../../wire/access/access-control.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
 import { Acknowledger } from './acknowledger.ts'
-import {
-  BatchPlanner,
-  type LeaderState,
-  MAX_BATCH_BYTES,
-  type Wait,
-  WAIT_REASONS,
-  type WaitReason,
-} from './batch-planner.ts'
+import { BatchPlanner, type LeaderState, type Wait, WAIT_REASONS, type WaitReason } from './batch-planner.ts'
 import type { Stamper } from './stamper.ts'
 import { WeightGate } from './weight-gate.ts'
 
@@ -70,10 +63,9 @@ export class Proposals {
     return this.#gate.deferredBytes + this.#queuedBytes + this.#appended.bytes
   }
 
-  /** True if less than a full batch is queued ahead of the newest write. */
-  get isQueueShort(): boolean {
-    const newestBytes = this.#queued.at(-1)?.data.length ?? 0
-    return this.#gate.deferredBytes + this.#queuedBytes - newestBytes < MAX_BATCH_BYTES
+  /** See `BatchPlanner.waitsOnlyForDisks`. */
+  waitsOnlyForDisks(leader: LeaderState): boolean {
+    return this.#planner.waitsOnlyForDisks(this.#queued, this.#gate.deferredBytes + this.#queuedBytes, leader)
   }
 
   get unapplied(): readonly PendingWrite[] {

@@ -237,7 +237,7 @@ export interface ServerFrame {
   /** Only on `Raft.Forward`, with write results: the sender's applied index and its term. Otherwise 0. */
   readonly applied: number
   readonly term: number
-  /** With the reply to a ping: true if few writes are queued at the node. Older nodes do not say. */
+  /** With the reply to a ping: true if the node's writes wait only for disks. Older nodes do not say. */
   readonly hasRoom: boolean
 }
 

@@ -8,10 +8,11 @@ const TIMEOUTS = { default: {}, long: { heartbeatMs: 1000, electionMs: 10_000 } 
 const DISKS: readonly Conditions[] = [
   { syncMs: 1 },
   ...[100, 800, 1500].flatMap((syncMs): Conditions[] => [{ syncMs, slow: 'one follower' }, { syncMs }]),
+  { syncMs: 800, slow: 'both followers' },
 ]
 
-/** The manual promises about a second, and a lock needs a renewal within a few. */
-const MAX_QUEUE_MS = 2000
+/** The queue that a lock with the default TTL survives, by the manual. */
+const MAX_QUEUE_MS = 2500
 
 function describeConditions({
   syncMs = 1,
@@ -54,7 +55,9 @@ function assertKeepsUp(outcome: Outcome, rate: number, conditions: Conditions): 
 function assertStaysResponsive(outcome: Outcome, conditions: Conditions): void {
   const report = JSON.stringify(outcome)
   assert.ok(outcome.bytesPerSecond > 0.7 * capacityOf(conditions), report)
-  assert.ok(outcome.readMs < MAX_QUEUE_MS + (conditions.roundTripMs ?? 0), report)
+  const { syncMs = 1, roundTripMs = 0 } = conditions
+  assert.ok(outcome.readMs < MAX_QUEUE_MS + roundTripMs, report)
+  assert.ok(outcome.smallWriteMs < MAX_QUEUE_MS + 2 * roundTripMs + 5 * syncMs, report)
 }
 
 for (const [name, timeouts] of Object.entries(TIMEOUTS)) {
@@ -120,7 +123,8 @@ for (const [name, timeouts] of Object.entries(TIMEOUTS)) {
             cluster.writeGreedily(16 * MIB, 100_000)
             cluster.observe(6000)
             cluster.set(after)
-            cluster.observe(10_000)
+            // What the leader has accepted by now takes this long to cross the narrow link.
+            cluster.observe(15_000)
             assertStaysResponsive(cluster.observe(10_000), after)
           }))
   })

@@ -23,7 +23,7 @@ const ignore = (): void => {}
 export interface Conditions {
   readonly syncMs?: number
   /** Whose syncs take that long. Default: all */
-  readonly slow?: 'one follower' | 'all'
+  readonly slow?: 'one follower' | 'both followers' | 'all'
   /** The uplink of each node. */
   readonly megabits?: number
   readonly clientMegabits?: number
@@ -60,6 +60,7 @@ export class LoadedCluster {
   readonly #commits: { readonly at: number; readonly index: number }[] = []
   readonly #errors: unknown[] = []
   #leader = ''
+  #hasClients = false
   #writtenBytes = 0
   #outcome: Outcome = { ...NO_OUTCOME }
 
@@ -73,19 +74,21 @@ export class LoadedCluster {
 
   set({
     syncMs = 1,
-    slow,
+    slow = 'all',
     megabits = Infinity,
     clientMegabits = Infinity,
     roundTripMs = 0,
   }: Conditions): void {
-    const follower = IDS.find((id) => id !== this.#leader)
+    const followers = IDS.filter((id) => id !== this.#leader)
+    const slowIds = { 'one follower': followers.slice(0, 1), 'both followers': followers, all: IDS }[slow]
     for (const [id, { behavior }] of this.#disks) {
-      behavior.addedSyncMs = slow !== 'one follower' || id === follower ? syncMs - 1 : 0
+      behavior.addedSyncMs = slowIds.includes(id) ? syncMs - 1 : 0
       Object.assign(this.#network.uplink(id), { bytesPerMs: megabits * 125, maxWaitMs: ROUTER_QUEUE_MS })
       for (const other of [...IDS, 'writer', 'reader'])
         this.#network.link(id, other).addedMs = this.#network.link(other, id).addedMs = roundTripMs / 2
     }
     this.#network.uplink('writer').bytesPerMs = clientMegabits * 125
+    if (!this.#hasClients) this.#startClients()
   }
 
   /** Starts writes at a steady rate, whether or not the earlier ones have finished. */
@@ -173,12 +176,17 @@ export class LoadedCluster {
     for (const id of IDS) this.#events.after(0, () => void this.#startNode(id, settings))
     this.#advance(5 * (settings.electionMs ?? 1000))
     this.#leader = IDS.find((id) => this.#replicas.get(id)!.status.role === 'leader')!
+  }
+
+  /** They connect under the first conditions. */
+  #startClients(): void {
+    this.#hasClients = true
     const other = this.#connect(new Process('reader', this.#events))
     this.#probe('readMs', () => this.#writer.get('key'))
     this.#probe('readMs', () => other.get('key'))
     this.#probe('smallWriteMs', () => other.put('small', ''))
     this.#events.after(0, () => void this.#write(1))
-    this.#advance(1000)
+    this.#advance(5000)
   }
 
   async #startNode(id: string, settings: Partial<NodeConfig>): Promise<void> {

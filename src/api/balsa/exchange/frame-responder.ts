@@ -181,7 +181,7 @@ export class FrameResponder implements Responder<CommandResult | ReadResponse> {
   }
 
   pinged(id: number): void {
-    this.#responses.pinged(id, this.#host.replica.isQueueShort)
+    this.#responses.pinged(id, this.#host.replica.waitsOnlyForDisks)
     this.#flushSoon()
   }
 

@@ -13,12 +13,12 @@ export interface ExchangeHost {
     | 'applied'
     | 'cluster'
     | 'isLagging'
-    | 'isQueueShort'
     | 'isStale'
     | 'leaderHint'
     | 'memberChanges'
     | 'status'
     | 'store'
+    | 'waitsOnlyForDisks'
   >
   readonly router: Pick<Router, 'observer' | 'submit'>
   readonly admission: Admission
