@@ -27,8 +27,10 @@ export async function checkMajority(
 ): Promise<UnavailableError | undefined> {
   try {
     await sleep(FIRST_CHECK_MS, undefined, { signal })
-    const first = problemOf(await client.status({ timeoutMs: CHECK_TIMEOUT_MS, signal }))
-    if (first === undefined) return undefined
+    let first: ClusterStatus
+    do first = await client.status({ timeoutMs: CHECK_TIMEOUT_MS, signal })
+    while (awaitsLookup(first))
+    if (problemOf(first) === undefined) return undefined
     await sleep(SECOND_CHECK_MS, undefined, { signal })
     return problemOf(await client.status({ timeoutMs: CHECK_TIMEOUT_MS, signal }))
   } catch (error) {
@@ -37,6 +39,11 @@ export async function checkMajority(
     // The check was canceled or failed. The call itself will report any problem.
     return undefined
   }
+}
+
+/** True if no node has responded, but one could not even be dialed yet, because DNS is slow. */
+export function awaitsLookup({ nodes }: ClusterStatus): boolean {
+  return !nodes.some(isRunning) && nodes.some(({ failure }) => diagnosisOf(failure) === 'LOOKUP_PENDING')
 }
 
 function problemOf({ leader, learners, nodes: members }: ClusterStatus): UnavailableError | undefined {

@@ -6,7 +6,7 @@ import { endpointsWarning, globalOptions, type GlobalOptions } from './global-op
 import type { EndedCall } from '../client/monitoring/hooks.ts'
 import type { Logger } from '../client/monitoring/reporter.ts'
 import type { ClusterStatus } from '../client/admin/status.ts'
-import { checkMajority } from './majority-check.ts'
+import { awaitsLookup, checkMajority } from './majority-check.ts'
 import { checkPrefixes, warn } from './mistakes.ts'
 
 /** Passed to the action of every command that connects to a cluster. */
@@ -73,6 +73,7 @@ export async function withClient(
       name,
       hooks: { onEnd },
       ...bulk,
+      ...(!options.isTimeoutGiven && { waitForLookups: true }),
       ...(logger && !options.json && { logger }),
     }))
   const finished = new AbortController()
@@ -121,12 +122,31 @@ function withClusterProblem(error: unknown, { message, diagnosis }: UnavailableE
 }
 
 /**
+ * Fetches the status. A node gets `timeoutMs`, by default two seconds. The wait for DNS is limited only by an explicit
+ * `--timeout`.
+ */
+export async function statusAfterLookups(
+  { client, options }: Call,
+  timeoutMs?: number,
+): Promise<ClusterStatus> {
+  const deadline = options.isTimeoutGiven ? performance.now() + options.timeoutMs : Infinity
+  for (;;) {
+    const startedAt = performance.now()
+    const status = await (timeoutMs === undefined ? client.status() : client.status({ timeoutMs }))
+    const now = performance.now()
+    const hasTimeForAnother = deadline - now >= now - startedAt
+    if (!hasTimeForAnother || !awaitsLookup(status)) return status
+  }
+}
+
+/**
  * Fetches the status for a command that needs only the leader's. A silent node gets the usual two seconds, and the
  * rest of a longer `--timeout` only if no leader has responded.
  */
-export async function statusWithLeader({ client, options }: Call): Promise<ClusterStatus> {
+export async function statusWithLeader(call: Call): Promise<ClusterStatus> {
+  const { client, options } = call
   const deadline = performance.now() + options.timeoutMs
-  const status = await client.status()
+  const status = await statusAfterLookups(call)
   const timeoutMs = Math.floor(deadline - performance.now())
   const hasMoreTime = options.isTimeoutGiven && timeoutMs > options.timeoutMs / 2
   return hasMoreTime && !status.nodes.some(({ role }) => role === 'leader')

@@ -36,6 +36,7 @@ const CLIENT_OPTIONS = new Set<string>([
   'limits',
   'readFrom',
   'waitForRateLimit',
+  'waitForLookups',
   'failFast',
   'tls',
   'login',
@@ -71,6 +72,7 @@ export function createDeps(options: ClientOptions, simulated?: Runtime, stack?: 
     hooks,
     readFrom,
     checked.waitForRateLimit === true,
+    checked.waitForLookups === true,
   )
   const requests = new Requests(
     dispatcher,

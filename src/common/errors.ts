@@ -62,6 +62,7 @@ export type ErrorReason = keyof typeof REASONS
  */
 export const DIAGNOSES = Object.freeze([
   'CONNECTION_REFUSED',
+  'LOOKUP_PENDING',
   'TLS_REQUIRED',
   'TLS_NOT_OFFERED',
   'SERVER_CERTIFICATE_UNTRUSTED',

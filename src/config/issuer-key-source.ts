@@ -1,10 +1,14 @@
 import { readFile } from 'node:fs/promises'
 import type { Clock } from '../common/clock.ts'
-import { type HttpOptions, sendRequest } from '../outbound/http-request.ts'
+import { type HttpOptions, LookupPendingError, sendRequest } from '../outbound/http-request.ts'
 import { proxyFor } from '../outbound/proxy.ts'
 import { isSecureUrl, type Issuer } from '../wire/access/issuers.ts'
 
 const TIMEOUT_MS = 4000
+
+/** How many timeouts may pass while the host's first lookup is in flight. One silent name server costs five seconds. */
+const MAX_LOOKUP_TIMEOUTS = 3
+
 const MAX_DOCUMENT_BYTES = 1024 * 1024
 
 /** A pod's own credentials. The path is fixed, so that no setting can make a node send any other file, or this one elsewhere. */
@@ -68,6 +72,21 @@ async function get(
   clock: Clock,
   headers: Record<string, string> = {},
 ): Promise<string> {
+  for (let timeouts = 1; ; timeouts++) {
+    try {
+      return await getOnce(url, route, clock, headers)
+    } catch (error) {
+      if (!(error instanceof LookupPendingError) || timeouts === MAX_LOOKUP_TIMEOUTS) throw error
+    }
+  }
+}
+
+async function getOnce(
+  url: string,
+  route: Pick<HttpOptions, 'ca' | 'proxy'>,
+  clock: Clock,
+  headers: Record<string, string>,
+): Promise<string> {
   const timeout = new AbortController()
   const { signal } = timeout
   const timer = clock.after(TIMEOUT_MS, () => timeout.abort(new Error(`no response within ${TIMEOUT_MS} ms`)))
@@ -79,8 +98,6 @@ async function get(
     )
     if (status !== 200) throw new Error(`${url} returned HTTP ${status}`)
     return body.toString()
-  } catch (error) {
-    throw signal.reason ?? error
   } finally {
     timer.cancel()
   }

@@ -1,5 +1,8 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import https, { type RequestOptions } from 'node:https'
+import { isIP, type LookupFunction } from 'node:net'
+import { SLOW_LOOKUP_MS } from '../common/lookup-table.ts'
+import { type LookupRequest, SYSTEM_RESOLVER, withLookupProblem } from '../common/resolver.ts'
 import { loadPackage } from '../workarounds/load-package.ts'
 
 /** An import would also load Node's WebSocket client, which takes 6 MB. */
@@ -37,6 +40,9 @@ export interface HttpResponse {
   readonly body: Buffer
 }
 
+/** A request has timed out or was canceled before the first lookup of its host ended. That lookup continues. */
+export class LookupPendingError extends Error {}
+
 /** Sends one request, and follows no redirects. No error message contains a header or the proxy's credentials. */
 export async function sendRequest(
   url: URL,
@@ -47,8 +53,11 @@ export async function sendRequest(
   const length = bytes > 0 ? { 'content-length': String(bytes) } : {}
   const fields = { 'user-agent': USER_AGENT, ...headers, ...length }
   const stop = new AbortController()
+  let resolving: LookupRequest | undefined
+  const lookup: LookupFunction = (...args) => void (resolving = resolveForSocket(...args))
   const options: RequestOptions = {
     method,
+    lookup,
     headers: fields,
     ca,
     signal: stop.signal,
@@ -60,6 +69,7 @@ export async function sendRequest(
     options.agent = new HttpsProxyAgent(proxy, {
       headers: { 'user-agent': USER_AGENT },
       signal: stop.signal,
+      lookup,
       ...(ca ? { ca } : {}),
     })
   } else if (proxy) {
@@ -71,7 +81,7 @@ export async function sendRequest(
     options.headers = { ...fields, ...login, host: url.host }
   }
 
-  const cancel = (): void => stop.abort()
+  const cancel = (): void => stop.abort(signal?.reason)
   const timeOut = (): void => stop.abort(new Error(`no activity for ${idleTimeoutMs} ms`))
   // The request's own timeout starts only once the tunnel is open.
   const tunnelTimer = options.agent ? setTimeout(timeOut, idleTimeoutMs) : undefined
@@ -96,12 +106,31 @@ export async function sendRequest(
     return { status: response.statusCode ?? 0, headers: response.headers, body: content }
   } catch (error) {
     const { message, code } = (stop.signal.reason ?? error) as NodeJS.ErrnoException
+    const problem = resolving?.problem
     // The error for a host with several addresses has no message.
-    throw new Error(message || code, { cause: error })
+    const text = withLookupProblem(message || (code ?? ''), problem)
+    throw new (problem?.isPending ? LookupPendingError : Error)(text, { cause: error })
   } finally {
+    resolving?.cancel()
     clearTimeout(tunnelTimer)
     signal?.removeEventListener('abort', cancel)
   }
+}
+
+/** A socket takes only one list of addresses, so it waits longer for a current one than `Hosts` does. */
+function resolveForSocket(...[name, { all, hints }, done]: Parameters<LookupFunction>): LookupRequest {
+  const use = (addresses: readonly string[]): void => {
+    const found = addresses.map((address) => ({ address, family: isIP(address) }))
+    if (found[0] === undefined) return
+    request.cancel()
+    if (all) done(null, found)
+    else done(null, found[0].address, found[0].family)
+  }
+  const failed = (error: Error, addresses: readonly string[]): void =>
+    addresses.length > 0 ? use(addresses) : done(error, [])
+  const options = { flags: hints, headStartMs: SLOW_LOOKUP_MS }
+  const request = SYSTEM_RESOLVER.resolve(name, { delayed: use, resolved: use, failed }, options)
+  return request
 }
 
 async function readBody(response: AsyncIterable<Buffer>, maxBytes: number): Promise<Buffer> {

@@ -12,6 +12,7 @@ import {
   type MessageReceiver,
   type OutgoingMessage,
 } from './message-framing.ts'
+import type { LookupProblem } from '../common/resolver.ts'
 import { status, statusName } from './status.ts'
 import { DIAGNOSIS_TRAILER, receivedDiagnosis } from '../wire/errors/error-detail.ts'
 
@@ -82,6 +83,10 @@ export class ClientStream implements MessageStream, StreamListener, MessageRecei
 
   get remoteIp(): string | undefined {
     return this.#connection.remoteIp
+  }
+
+  get lookupProblem(): LookupProblem | undefined {
+    return this.#connection.lookupProblem
   }
 
   get unsentBytes(): number {

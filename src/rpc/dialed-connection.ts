@@ -6,6 +6,7 @@ import { encodeHeaders, type Field } from './http2/hpack.ts'
 import type { CallStream, StreamListener } from './http2/stream.ts'
 import { Keepalive, type KeepaliveOptions, type Pingable } from './keepalive.ts'
 import type { StreamStatus } from './message-stream.ts'
+import type { LookupProblem } from '../common/resolver.ts'
 import { status } from './status.ts'
 import { certificateOf } from './tls/certificate.ts'
 import { startTls, type DialTls } from './tls/dialer.ts'
@@ -95,6 +96,10 @@ export class DialedConnection implements ConnectionListener, Pingable {
 
   get isClosed(): boolean {
     return this.#connection.isClosed
+  }
+
+  get lookupProblem(): LookupProblem | undefined {
+    return this.#host.lookupProblem
   }
 
   /** The status for streams that were lost with the connection. */

@@ -1,5 +1,6 @@
 import { sendParts } from './message-framing.ts'
 import type { MessageStream } from './message-stream.ts'
+import type { LookupProblem } from '../common/resolver.ts'
 
 /** A stream that can be used before it is dialed. */
 export class HeldStream implements MessageStream {
@@ -9,6 +10,10 @@ export class HeldStream implements MessageStream {
 
   get unsentBytes(): number {
     return this.inner?.unsentBytes ?? 0
+  }
+
+  get lookupProblem(): LookupProblem | undefined {
+    return this.inner?.lookupProblem
   }
 
   send(message: Uint8Array): void {

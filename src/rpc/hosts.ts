@@ -1,9 +1,9 @@
-import { lookup } from 'node:dns/promises'
 import type { EventEmitter } from 'node:events'
 import { connect, isIP, isIPv6, type Socket } from 'node:net'
 import { systemClock, type Clock, type Timer } from '../common/clock.ts'
 import { AddressHints, type Hint } from './address-hints.ts'
 import { describeSocketError, isConnectionRefused } from '../common/system-errors.ts'
+import { type LookupProblem, type LookupRequest, Resolver, SYSTEM_RESOLVER } from '../common/resolver.ts'
 
 /** Delay before the next address is tried in parallel, in milliseconds (RFC 8305, section 5). */
 const ATTEMPT_DELAY_MS = 250
@@ -45,6 +45,8 @@ export interface HostListener {
 
 /** An attempt to connect to a host, and the resulting connection. */
 export interface HostConnection {
+  /** Set while the attempt lacks a current address. */
+  readonly lookupProblem?: LookupProblem | undefined
   /** Records that the peer has responded, so that its address is tried first from now on. */
   confirm(): void
   /** Closes all sockets. No further events are delivered. */
@@ -57,11 +59,12 @@ export interface HostConnection {
  * next address is tried in parallel with the earlier ones, and the first to connect wins (RFC 8305).
  *
  * Results are remembered: the address that worked most recently is tried first, and the one that failed most recently
- * last. `hints` add addresses that DNS does not have yet.
+ * last. The addresses come from a `Resolver`, and `hints` add those that DNS does not have yet.
  */
 export class Hosts {
   readonly hints: AddressHints
-  readonly #network: Network
+  readonly #network: Omit<Network, 'lookup'>
+  readonly #resolver: Resolver
   /** Results by name and address: negative for success, positive for failure. A larger magnitude is more recent. */
   readonly #records = new Map<string, Map<string, number>>()
   #resultCount = 0
@@ -70,9 +73,11 @@ export class Hosts {
   /** The attempts and connections to names, until they are closed. */
   readonly #races = new Map<ConnectionRace, { readonly target: string; readonly checksIdentity: boolean }>()
 
-  constructor(network: Network = systemNetwork()) {
-    this.#network = network
-    this.hints = new AddressHints(network.clock, (target, hint) => this.#applyHint(target, hint))
+  /** @param network default: the real one, whose lookups all instances share */
+  constructor(network?: Network) {
+    this.#network = network ?? systemNetwork()
+    this.#resolver = network ? new Resolver(network.clock, (name) => network.lookup(name)) : SYSTEM_RESOLVER
+    this.hints = new AddressHints(this.#network.clock, (target, hint) => this.#applyHint(target, hint))
   }
 
   /**
@@ -101,8 +106,12 @@ export class Hosts {
     }
     this.#races.set(race, { target, checksIdentity })
     if (this.hints.get(target)?.trust !== 'fallback') race.add(hinted(), { last: false })
-    this.#lookUp(host, race, hinted)
+    const lookup = this.#lookUp(host, race, hinted)
+    race.onDone = () => lookup.cancel()
     return {
+      get lookupProblem() {
+        return lookup.problem
+      },
       confirm: () => race.confirm(),
       close: () => {
         this.#races.delete(race)
@@ -129,22 +138,20 @@ export class Hosts {
     }
   }
 
-  #lookUp(name: string, race: ConnectionRace, hinted: () => string[]): void {
-    // The DNS server may be slow or down even though the host itself is up.
-    const timer = this.#network.clock.after(ATTEMPT_DELAY_MS, () =>
-      race.add([...this.#knownGood(name), ...hinted()], { last: false }),
-    )
-    this.#network.lookup(name).then(
-      (addresses) => {
-        timer.cancel()
-        race.add([...this.#sorted(name, addresses), ...hinted()], { last: true })
-      },
-      (error: Error) => {
-        timer.cancel()
-        race.add(hinted(), { last: false })
-        race.fail(error)
-      },
-    )
+  #lookUp(name: string, race: ConnectionRace, hinted: () => string[]): LookupRequest {
+    let provisional: readonly string[] = []
+    const candidates = (addresses: readonly string[]): string[] => {
+      const kept = [...(addresses.length > 0 ? this.#sorted(name, addresses) : []), ...hinted()]
+      // Another machine may have taken over an address that the name has lost.
+      race.withdraw(provisional.filter((address) => !kept.includes(address)))
+      provisional = addresses
+      return kept
+    }
+    return this.#resolver.resolve(name, {
+      delayed: (addresses) => race.add(candidates(addresses), { last: false }),
+      resolved: (addresses) => race.add(candidates(addresses), { last: true }),
+      failed: (error, addresses) => race.fail(error, candidates(addresses)),
+    })
   }
 
   #record(name: string, address: string, worked: boolean): void {
@@ -189,7 +196,10 @@ class ConnectionRace implements HostConnection {
   /** True once all addresses are known. */
   #complete = false
   #isDone = false
+  #lookupError: Error | undefined
   #winner: string | undefined
+  /** Called when no further addresses are needed. */
+  onDone: (() => void) | undefined
 
   constructor(
     port: number,
@@ -216,10 +226,22 @@ class ConnectionRace implements HostConnection {
     if (this.#attemptTimer === undefined) this.#next()
   }
 
-  /** Records that the lookup failed, so no more addresses will follow. */
-  fail(error: Error): void {
-    this.#failures.push(error)
-    this.add([], { last: true })
+  /** Records that the lookup failed, so the race is lost if these addresses fail too. */
+  fail(error: Error, addresses: readonly string[]): void {
+    this.#lookupError = error
+    this.add(addresses, { last: true })
+  }
+
+  /** Gives up these addresses. Call `add` or `fail` next. */
+  withdraw(addresses: readonly string[]): void {
+    this.#waiting = this.#waiting.filter((address) => !addresses.includes(address))
+    for (const address of addresses) {
+      this.#sockets.get(address)?.destroy()
+      this.#sockets.delete(address)
+    }
+    if (this.#sockets.size > 0) return
+    this.#attemptTimer?.cancel()
+    this.#attemptTimer = undefined
   }
 
   /** Tries this address too, or reports that the connection leads elsewhere. */
@@ -234,7 +256,7 @@ class ConnectionRace implements HostConnection {
   }
 
   close(): void {
-    this.#isDone = true
+    this.#finish()
     this.#attemptTimer?.cancel()
     for (const socket of this.#sockets.values()) socket.destroy()
   }
@@ -246,14 +268,16 @@ class ConnectionRace implements HostConnection {
     const address = this.#waiting.shift()
     if (address !== undefined) this.#try(address)
     else if (this.#complete && this.#sockets.size === 0) {
-      this.#isDone = true
-      const details = this.#failures.map(describeSocketError).join('; ')
-      this.#listener.failed(
-        details,
-        this.#failures.every(isLocalError),
-        this.#failures.some(isConnectionRefused),
-      )
+      this.#finish()
+      const failures = this.#lookupError ? [this.#lookupError, ...this.#failures] : this.#failures
+      const details = failures.map(describeSocketError).join('; ')
+      this.#listener.failed(details, failures.every(isLocalError), failures.some(isConnectionRefused))
     }
+  }
+
+  #finish(): void {
+    this.#isDone = true
+    this.onDone?.()
   }
 
   #try(address: string): void {
@@ -262,7 +286,7 @@ class ConnectionRace implements HostConnection {
     this.#sockets.set(address, socket)
     this.#startAttemptTimer(address, () => this.#next())
     const failed = (error: Error): void => {
-      if (this.#isDone) return
+      if (this.#isDone || !this.#sockets.has(address)) return
       this.#sockets.delete(address)
       this.#record(address, false)
       this.#failures.push(error)
@@ -270,7 +294,7 @@ class ConnectionRace implements HostConnection {
     }
     socket.once('error', failed)
     socket.once('connect', (connected: Socket = socket as Socket) => {
-      if (this.#isDone) return
+      if (this.#isDone || !this.#sockets.has(address)) return
       socket.off('error', failed)
       this.#win(address, socket)
       this.#listener.connected(connected, address)
@@ -279,7 +303,7 @@ class ConnectionRace implements HostConnection {
 
   #win(address: string, winner: SocketAttempt): void {
     this.#winner = address
-    this.#isDone = true
+    this.#finish()
     for (const socket of this.#sockets.values()) if (socket !== winner) socket.destroy()
     this.#sockets.clear()
     this.#sockets.set(address, winner)
@@ -319,10 +343,6 @@ function interleaveFamilies(addresses: readonly string[]): string[] {
     .concat(second.slice(first.length))
 }
 
-function systemNetwork(): Network {
-  return {
-    clock: systemClock(),
-    lookup: async (name) => (await lookup(name, { all: true })).map(({ address }) => address),
-    connect: (address, port) => connect(port, address),
-  }
+function systemNetwork(): Omit<Network, 'lookup'> {
+  return { clock: systemClock(), connect: (address, port) => connect(port, address) }
 }

@@ -1,4 +1,5 @@
 import type { ClientAccount } from './client-accounts.ts'
+import type { LookupProblem } from '../common/resolver.ts'
 import { status } from './status.ts'
 import type { Span, TracedCaller } from './tracer.ts'
 import type { Diagnosis } from '../common/errors.ts'
@@ -15,6 +16,8 @@ export interface MessageStream {
   readonly certified?: readonly string[] | undefined
   /** The IP address of the other end; undefined until connected, and on simulated networks. */
   readonly remoteIp?: string | undefined
+  /** @internal Set while a dialed stream waits for DNS. Read it before `abort`. */
+  readonly lookupProblem?: LookupProblem | undefined
   /** @param message must not be modified afterward */
   send(message: Uint8Array): void
   /** @internal Like `send`, without concatenating the parts of the message. */

@@ -323,7 +323,9 @@ export class Joiner {
         const { id, term } = await connector.status(endpoint, timeoutMs)
         if (term > 0) return `${id} has data`
       } catch (error) {
-        if (!(error instanceof UnavailableError)) return (error as Error).message
+        // A node whose address is not known yet has had no chance to respond.
+        if (!(error instanceof UnavailableError) || error.diagnosis === 'LOOKUP_PENDING')
+          return (error as Error).message
       }
     }
     return undefined

@@ -14,6 +14,7 @@ import type { Peer, Refusal, TransportHandler } from './transport.ts'
 import type { Clock, Timer } from '../common/clock.ts'
 import type { IncomingListener, MessageStream, StreamStatus } from '../rpc/message-stream.ts'
 import { allowedIds } from '../rpc/tls/certificate.ts'
+import { withLookupProblem } from '../common/resolver.ts'
 import { describeStatus } from '../rpc/status.ts'
 import {
   peerOf,
@@ -319,7 +320,8 @@ export class PeerStream implements IncomingListener {
     const name = isDialer ? `${expected.id} at ${expected.address}` : 'a connecting node'
     this.#handshakeTimer = clock.after(handshakeMs, () => {
       const step = isDialer && this.#stage === 'greeting' ? 'respond' : 'complete the handshake'
-      this.fail(`${name} did not ${step} within ${handshakeMs} ms`)
+      const reason = `${name} did not ${step} within ${handshakeMs} ms`
+      this.fail(withLookupProblem(reason, this.#stream.lookupProblem))
     })
     if (isDialer) this.#stream.send(encodeHello(helloTo(self, expected.id, handler.greeting())))
   }

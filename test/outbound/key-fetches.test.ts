@@ -10,7 +10,7 @@ import { type AddressInfo, connect, type Socket } from 'node:net'
 import { afterEach, beforeEach, describe, it, type TestContext } from 'node:test'
 import { inspect } from 'node:util'
 import { fetchKeySet } from '../../src/config/issuer-key-source.ts'
-import { ManualClock } from '../support/manual-clock.ts'
+import { ManualClock, Outcome } from '../support/manual-clock.ts'
 import { Authority } from '../support/tls/authority.ts'
 
 const KEYS = '{"keys":[]}'
@@ -30,7 +30,7 @@ async function listen(t: TestContext, server: http.Server): Promise<number> {
 /** An issuer and a proxy. All names resolve to loopback. */
 async function setUp(t: TestContext, mode: 'tunnels' | 'refuses' | 'hangs' = 'tunnels', keys = KEYS) {
   const { lookup } = dns
-  t.mock.method(dns, 'lookup', (_: string, ...rest: [never]) => lookup('127.0.0.1', ...rest))
+  const lookups = t.mock.method(dns, 'lookup', (_: string, ...rest: [never]) => lookup('127.0.0.1', ...rest))
   const clock = new ManualClock()
   const requests: IncomingMessage[] = []
   const tunnels: IncomingMessage[] = []
@@ -63,7 +63,7 @@ async function setUp(t: TestContext, mode: 'tunnels' | 'refuses' | 'hangs' = 'tu
   }
   const fetchKeys = (changes: Partial<typeof source> = {}) => fetchKeySet({ ...source, ...changes }, clock)
   process.env.HTTPS_PROXY = proxy
-  return { port, proxy, requests, tunnels, fetchKeys }
+  return { port, proxy, requests, tunnels, lookups, fetchKeys }
 }
 
 describe('a key fetch', () => {
@@ -90,6 +90,34 @@ describe('a key fetch', () => {
       assert.equal(await fetchKeys(), KEYS)
     }
     assert.equal(tunnels.length, 0)
+  })
+
+  it('uses the last address while the name server fails, but not once the name is gone', async (t) => {
+    const { fetchKeys, lookups } = await setUp(t)
+    process.env = {}
+    await fetchKeys()
+    let code = 'EAI_AGAIN'
+    lookups.mock.mockImplementation((_name: string, ...rest: unknown[]) =>
+      (rest.at(-1) as (error: Error) => void)(Object.assign(new Error(code), { code })),
+    )
+    assert.equal(await fetchKeys(), KEYS)
+    code = 'ENOTFOUND'
+    await assert.rejects(fetchKeys(), { message: 'ENOTFOUND' })
+  })
+
+  it('waits three timeouts for a single lookup, and then names it', async (t) => {
+    const lookup = t.mock.method(dns, 'lookup', () => {})
+    let now = performance.now()
+    t.mock.method(performance, 'now', () => now)
+    const clock = new ManualClock()
+    const source = { url: 'https://slow.test', jwksUrl: '', jwks: '', ca: '', kubernetes: false }
+    const keys = new Outcome(fetchKeySet(source, clock))
+    now += 4000
+    await clock.advance(11_999)
+    assert.equal(keys.settled, false)
+    await clock.advance(1)
+    assert.equal(keys.error?.message, 'no response within 4000 ms: the DNS lookup of slow.test is slow')
+    assert.equal(lookup.mock.callCount(), 1)
   })
 
   it("is direct for the API server, with the pod's current token", async (t) => {

@@ -265,6 +265,24 @@ describe('Joiner', () => {
       assert.deepEqual([founds.value, founds.error], [term ? undefined : true, undefined])
     })
 
+  it('founds no cluster before the names of the other nodes have been looked up', async () => {
+    const peers = IDS.map((id) => `${id}=${id}:8001`).join(',')
+    const { config } = resolveConfig({ flags: { id: 'n1', peers, join: 'n2:7001,n3:7001' } })
+    const [clock, logger] = [new ManualClock(), { info() {}, warn() {} }]
+    const refuse = (): Promise<never> =>
+      Promise.reject(
+        new UnavailableError('no response', { diagnosis: clock.now() < 5000 ? 'LOOKUP_PENDING' : undefined }),
+      )
+    const connector = { askMembers: refuse, status: refuse }
+    const found = new Outcome(
+      new Joiner(config, { connector, identify: refuse, clock, logger }).findCluster(),
+    )
+    await clock.advance(4999)
+    assert.equal(found.settled, false)
+    await clock.advance(10_000)
+    assert.deepEqual([found.settled, found.value, found.error], [true, undefined, undefined])
+  })
+
   it('keeps trying under a rate limit, also without self-repair', async () => {
     const { config } = resolveConfig({ flags: { id: 'n4', join: 'n2:7001' } })
     const refuse = (): Promise<never> =>

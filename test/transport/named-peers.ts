@@ -106,7 +106,7 @@ export class NamedPeers {
 
   async #lookUp(name: string): Promise<string[]> {
     const address = this.dns.get(name.replace('.peers', ''))
-    if (address === undefined) throw new Error(`${name} does not exist`)
+    if (address === undefined) throw Object.assign(new Error(`${name} does not exist`), { code: 'ENOTFOUND' })
     return address === 'slow' ? new Promise(() => {}) : [address]
   }
 

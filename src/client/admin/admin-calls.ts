@@ -120,7 +120,9 @@ export function callLeader<Result>(
     const found = (refusal?: BalsaError): void => {
       const leader = deps.dispatcher.leaderEndpoint ?? deps.topology.configured[0]!
       observation?.sent(leader)
-      send(leader, Math.max(1, deadline - clock.now()), refusal).then(resolve, reject)
+      const remainingMs = deadline - clock.now()
+      const wasExtended = remainingMs <= 0 && deps.dispatcher.waitsForLookups
+      send(leader, wasExtended ? timeoutMs : Math.max(1, remainingMs), refusal).then(resolve, reject)
     }
     // An authentication or permission error also means that the leader was found.
     const onReadError = (error: BalsaError): void => {

@@ -153,6 +153,12 @@ export interface ClientOptions {
    */
   readonly waitForRateLimit?: boolean | undefined
   /**
+   * Extends a call's timeout while it waits for the first DNS lookup of a node.
+   *
+   * @internal
+   */
+  readonly waitForLookups?: boolean | undefined
+  /**
    * If true, calls fail with UNAVAILABLE during an outage instead of waiting for their timeout, or with OUTCOME_UNKNOWN if
    * they are writes that were already sent. They still wait out a failover. It does not affect locks, elections, jobs,
    * watches, mirrors, `connect` or automatic renewals. Default: false.

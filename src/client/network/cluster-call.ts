@@ -6,8 +6,9 @@ import {
   UnauthenticatedError,
   UnavailableError,
 } from '../../common/errors.ts'
+import { type LookupProblem, withLookupProblem } from '../../common/resolver.ts'
 import { mayBeSame } from '../../wire/admin/kinship.ts'
-import { requestHello } from '../dispatch/node-stream.ts'
+import { type NodeStream, requestHello } from '../dispatch/node-stream.ts'
 import { SearchDriver, type SearchOwner } from '../search/driver.ts'
 import { type Attempt, MAX_BALANCED_ATTEMPTS, type Target } from '../search/search.ts'
 import { HEAD_START_MS, LEADER_SEARCH_MS, RACE_AFTER_MS, RETRY_MS } from '../search/timing.ts'
@@ -20,6 +21,8 @@ export interface CallRuntime {
   readonly clock: Clock
   /** Requests a node's hello without credentials. Need not settle once `signal` has aborted. */
   readonly identify: (endpoint: string, timeoutMs: number, signal: AbortSignal) => Promise<Hello | Error>
+  /** Set if the latest request for a hello is waiting for DNS. */
+  readonly lookupProblem?: () => LookupProblem | undefined
 }
 
 export interface ClusterCall<Response> {
@@ -63,11 +66,14 @@ export function callCluster<Response>(runtime: CallRuntime, call: ClusterCall<Re
 
 /** @param anonymous must not send credentials */
 export function callRuntime(anonymous: Pick<Connector, 'connect'>, clock: Clock): CallRuntime {
+  let latest: NodeStream | undefined
   return {
     clock,
+    lookupProblem: () => latest?.lookupProblem,
     identify: (endpoint, timeoutMs, signal) =>
       new Promise((resolve) => {
         const stream = requestHello(anonymous, clock, endpoint, timeoutMs, resolve)
+        latest = stream
         signal.addEventListener('abort', () => stream.close())
       }),
   }
@@ -358,12 +364,13 @@ class RunningCall<Response> implements SearchOwner {
     const errors = reached.filter(({ rank }) => rank === bestRank).map(({ error }) => error)
     const endpoints = this.#topology.configured.join(', ')
     if (endpoints === '') return new UnavailableError('no endpoints specified')
+    const silence = `${endpoints}: no response within ${this.#call.timeoutMs} ms`
     return (
       errors.find((error) => !(error instanceof UnavailableError || error instanceof UnknownMethodError)) ??
       errors.find((error) => error instanceof UnavailableError) ??
       // An endpoint that is down may run a newer release, so a missing method does not outrank it.
       (failed.find(({ stage }) => stage !== 'spent') ?? failed[0])?.error ??
-      new UnreachedError(`${endpoints}: no response within ${this.#call.timeoutMs} ms`)
+      new UnreachedError(withLookupProblem(silence, this.#runtime.lookupProblem?.()))
     )
   }
 

@@ -2,6 +2,7 @@ import type { Clock } from '../../common/clock.ts'
 import { DialedConnection, type DialOptions } from '../../rpc/dialed-connection.ts'
 import { Hosts } from '../../rpc/hosts.ts'
 import type { StreamStatus } from '../../rpc/message-stream.ts'
+import type { LookupProblem } from '../../common/resolver.ts'
 import { status } from '../../rpc/status.ts'
 import { SearchDriver } from '../search/driver.ts'
 import { MAX_BALANCED_ATTEMPTS } from '../search/search.ts'
@@ -14,20 +15,24 @@ interface DialListener {
   failed(failure: StreamStatus): void
 }
 
+export interface PendingDial {
+  readonly lookupProblem: LookupProblem | undefined
+  cancel(): void
+}
+
 /**
  * Connects for a request that cannot be repeated. A TCP load balancer accepts a connection even if the node behind it
  * is paused, so this waits for the server's first frame, and meanwhile tries further connections.
- *
- * @returns a function that cancels the attempts
  */
 export function dialUntilResponding(
   address: string,
   options: DialOptions,
   clock: Clock,
   listener: DialListener,
-): () => void {
+): PendingDial {
   const hosts = options.hosts ?? new Hosts()
   let dialsLeft = MAX_BALANCED_ATTEMPTS
+  let latest: DialedConnection | undefined
   const cancel = (): void => {
     dialsLeft = 0
     driver.notify({ type: 'cancel' })
@@ -39,6 +44,7 @@ export function dialUntilResponding(
     dial(attempt) {
       dialsLeft--
       const connection = new DialedConnection(address, { ...options, hosts, closeWhenIdle: true })
+      latest = connection
       connection.onSettled = () => {
         const { pending } = driver.search
         if (!pending.includes(attempt)) return
@@ -55,5 +61,10 @@ export function dialUntilResponding(
     },
   })
   driver.step()
-  return cancel
+  return {
+    get lookupProblem() {
+      return latest?.lookupProblem
+    },
+    cancel,
+  }
 }

@@ -11,12 +11,13 @@ import {
 import { DialedConnection, type DialOptions, splitAddress } from '../../rpc/dialed-connection.ts'
 import { ClientStream } from '../../rpc/client-stream.ts'
 import type { StreamStatus } from '../../rpc/message-stream.ts'
+import { withLookupProblem } from '../../common/resolver.ts'
 import { status, describeStatus } from '../../rpc/status.ts'
 import { type ErrorDetail, errorIn } from '../../wire/errors/error-detail.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'
 import type { UnaryMethod } from '../../wire/services.ts'
 import { refusalOf } from './refusals.ts'
-import { dialUntilResponding } from './responding-connection.ts'
+import { dialUntilResponding, type PendingDial } from './responding-connection.ts'
 import { retryWithNewToken } from '../access/credentials.ts'
 
 /** The node definitely did not receive the request. */
@@ -78,7 +79,7 @@ function roundTrip(
     const fail = (reason: string): void =>
       reject(new UnavailableError(`${endpoint}: ${reason}`, { outcomeUnknown: isWrite }))
     let stream: ClientStream | undefined
-    let cancelDial: (() => void) | undefined
+    let dial: PendingDial | undefined
     let response: Uint8Array | undefined
     const closed = (failure: StreamStatus | undefined): void => {
       release()
@@ -104,11 +105,14 @@ function roundTrip(
     const timer = clock.after(timeoutMs, () =>
       // If this process was stalled, the response may have arrived already. Handle that first.
       clock.soon(() => {
+        const lookup = (stream ?? dial)?.lookupProblem
+        const reason = withLookupProblem(`no response within ${Math.round(timeoutMs)} ms`, lookup)
+        const diagnosis = lookup?.isPending ? 'LOOKUP_PENDING' : undefined
         // Nothing was sent without a connection, so the caller may try another endpoint.
         if (stream?.remoteIp === undefined)
-          reject(new UnreachedError(`${endpoint}: no response within ${Math.round(timeoutMs)} ms`))
+          reject(new UnreachedError(`${endpoint}: ${reason}`, { diagnosis }))
         release()
-        fail(`no response within ${Math.round(timeoutMs)} ms`)
+        fail(reason)
       }),
     )
     const abort = (): void => {
@@ -117,13 +121,12 @@ function roundTrip(
     }
     const release = (): void => {
       timer.cancel()
-      cancelDial?.()
+      dial?.cancel()
       stream?.abort()
       signal?.removeEventListener('abort', abort)
     }
     signal?.addEventListener('abort', abort)
-    if (isWrite)
-      cancelDial = dialUntilResponding(endpoint, options, clock, { responded: send, failed: closed })
+    if (isWrite) dial = dialUntilResponding(endpoint, options, clock, { responded: send, failed: closed })
     else send(new DialedConnection(endpoint, { ...options, closeWhenIdle: true }))
   })
 }

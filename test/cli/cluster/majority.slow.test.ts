@@ -9,7 +9,7 @@ import {
   OutcomeUnknownError,
   UnavailableError,
 } from '../../../src/common/errors.ts'
-import { fakeWorld, type FakeMethods } from '../support/fake-context.ts'
+import { entry, fakeWorld, type FakeMethods } from '../support/fake-context.ts'
 
 /** Five nodes, of which the first `reachable` respond. */
 function status(reachable: number): ClusterStatus {
@@ -35,6 +35,39 @@ function hanging(reachable: number, outcomeUnknown = false, endAfterMs = 1e6): F
     status: () => Promise.resolve(status(reachable)),
   }
 }
+
+describe('a command whose first lookups are slow', () => {
+  /** No node responds to the first three requests for the status. Then all do, and so does a read. */
+  function resolving(): FakeMethods {
+    const failure = new UnavailableError('the DNS lookup is slow', { diagnosis: 'LOOKUP_PENDING' })
+    const pending = { ...status(0), nodes: status(0).nodes.map((node) => ({ ...node, failure })) }
+    let requests = 0
+    let resolved = (): void => {}
+    return {
+      read: (_, options) =>
+        new Promise((resolve, reject) => {
+          options?.signal?.addEventListener('abort', () => reject(new AbortedError('aborted')))
+          resolved = () => resolve({ revision: 1, entries: [entry('k', 'v')] })
+        }),
+      status() {
+        if (++requests <= 3) return Promise.resolve(pending)
+        resolved()
+        return Promise.resolve({ ...status(5), leader: 'n1' })
+      },
+    }
+  }
+
+  it('waits for them', async () => {
+    const world = fakeWorld({ methods: resolving() })
+    assert.deepEqual([await world.run('get', 'k'), world.stderr.text, world.waitsForLookups], [0, '', true])
+  })
+
+  it('repeats a request for the status, and keeps an explicit timeout', async () => {
+    const world = fakeWorld({ methods: resolving() })
+    assert.equal(await world.run('status', '--json', '--timeout', '40s'), 0, world.stderr.text)
+    assert.equal(world.waitsForLookups, false)
+  })
+})
 
 describe('a command that cannot reach a majority', () => {
   it('quickly reports how many nodes are reachable, and honors an explicit timeout', async () => {

@@ -7,7 +7,7 @@ import { BalsaError, UnavailableError } from '../../../common/errors.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import type { GlobalOptions } from '../../global-options.ts'
-import { printResult, withClient } from '../../with-client.ts'
+import { printResult, statusAfterLookups, withClient } from '../../with-client.ts'
 
 type NodeLevel = { readonly id: string; readonly endpoint: string } & (
   { readonly level: string; readonly previous: string } | { readonly error: string }
@@ -24,7 +24,7 @@ export function addLogLevel(program: Command, invocation: Invocation): void {
     .option('--node <id>', 'apply to this node only')
   command.action(async (level: string | undefined, { node }: { node?: string }) => {
     await withClient(command, invocation, async (call) => {
-      const status = await call.client.status()
+      const status = await statusAfterLookups(call)
       const all = status.nodes
       // If no node is reachable, their ids are unknown. Select them all, so that the user sees the cause.
       const isDown = !all.some(({ reachable }) => reachable)

@@ -11,7 +11,7 @@ import type { Invocation } from '../../context.ts'
 import { ENDPOINTS_ADVICE, ExitCode } from '../../failure.ts'
 import { type Column, columnsOf, healthCell, isNumeric, problemLines } from '../../output/node-table.ts'
 import { createColors, type Colors, NO_COLORS, wrap } from '../../output/terminal.ts'
-import { printTable, withClient } from '../../with-client.ts'
+import { printTable, statusAfterLookups, withClient } from '../../with-client.ts'
 import { formatBuild } from '../../build.ts'
 import { formatTable } from '../../output/columns.ts'
 
@@ -32,7 +32,7 @@ export function addStatus(program: Command, invocation: Invocation): void {
   command.action(async ({ disk, memory, wide }: { disk?: true; memory?: true; wide?: true }) => {
     await withClient(command, invocation, async (call) => {
       const timeoutMs = Math.min(call.options.timeoutMs, MAX_WAIT_MS)
-      const status = await call.client.status({ timeoutMs })
+      const status = await statusAfterLookups(call, timeoutMs)
       const paint = createColors(invocation.context)
       const width = wide ? Infinity : invocation.context.stdout.columns || DEFAULT_WIDTH
       const details = [...(disk ? [diskColumns(status)] : []), ...(memory ? [memoryColumns(status)] : [])]
