@@ -26,7 +26,7 @@ export interface LookupListener {
 export interface LookupProblem {
   /** It contains no duration, so that repetitions can be left out of a log. */
   readonly message: string
-  /** True until the first lookup ends. Nothing is known about the host, which may well be up. */
+  /** True during the first lookup, and briefly after it. Nothing is known about the host, which may well be up. */
   readonly isPending: boolean
 }
 
@@ -47,6 +47,11 @@ interface Waiter {
   readonly listener: LookupListener
   readonly lookUp: () => Promise<readonly string[]>
   readonly timers: { delay?: Timer; lookup?: Timer }
+  /**
+   * Set when a slow first lookup succeeds. A silent name server costs five seconds, which is also the default timeout of
+   * a call, so both tend to end in the same turn of the event loop, before the host could be dialed.
+   */
+  pendingUntil?: number | undefined
 }
 
 /** Runs the lookups that a `LookupTable` allows, and passes each result to all who wait for it. */
@@ -72,8 +77,10 @@ export class Resolver {
     waiter.timers.delay = this.#clock.after(delayMs, () => listener.delayed(this.#stateOf(key).addresses))
     if (isLate) this.#startLater(key, waiter)
     else this.#start(key)
-    const problemOf = (): LookupProblem | undefined =>
-      this.#waiters.get(key)?.has(waiter) ? this.#problemOf(key, name) : undefined
+    const problemOf = (): LookupProblem | undefined => {
+      if (this.#waiters.get(key)?.has(waiter)) return this.#problemOf(key, name)
+      return this.#clock.now() < (waiter.pendingUntil ?? -Infinity) ? slowLookup(name, true) : undefined
+    }
     return {
       get problem() {
         return problemOf()
@@ -96,6 +103,7 @@ export class Resolver {
 
   #finish(key: string, result: readonly string[] | Error): void {
     const hadTurn = this.#table.hasTurn(key)
+    const isFirst = this.#stateOf(key).name === 'unknown'
     const state = this.#table.finish(key, result, this.#clock.now())
     // Before the listeners, which may ask again immediately.
     if (hadTurn) for (const other of this.#table.slowToFail()) if (other !== key) this.#start(other)
@@ -104,6 +112,7 @@ export class Resolver {
       waiter.timers.delay?.cancel()
       if ('error' in state && state.addresses.length > 0) this.#startLater(key, waiter)
       else this.#remove(key, waiter)
+      if (isFirst && state.name === 'late') waiter.pendingUntil = this.#clock.now() + HEAD_START_MS
       if ('error' in state) waiter.listener.failed(state.error, state.addresses)
       else waiter.listener.resolved(state.addresses)
     }
@@ -112,6 +121,7 @@ export class Resolver {
   #remove(key: string, waiter: Waiter): void {
     waiter.timers.delay?.cancel()
     waiter.timers.lookup?.cancel()
+    waiter.pendingUntil = undefined
     const waiters = this.#waiters.get(key)
     if (waiters?.delete(waiter) && waiters.size === 0) this.#waiters.delete(key)
   }
@@ -123,7 +133,7 @@ export class Resolver {
       return { message, isPending: false }
     }
     if (this.#elapsedMs(key) < HEAD_START_MS) return undefined
-    return { message: `the DNS lookup of ${name} is slow`, isPending: state.name === 'unknown' }
+    return slowLookup(name, state.name === 'unknown')
   }
 
   #stateOf(key: string): NameState {
@@ -133,6 +143,10 @@ export class Resolver {
   #elapsedMs(key: string): number {
     return this.#table.elapsedMs(key, this.#clock.now())
   }
+}
+
+function slowLookup(name: string, isPending: boolean): LookupProblem {
+  return { message: `the DNS lookup of ${name} is slow`, isPending }
 }
 
 /**

@@ -1,10 +1,14 @@
 import assert from 'node:assert/strict'
+import dns from 'node:dns'
 import { Socket } from 'node:net'
 import { describe, it } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { listLimits } from '../../src/client/admin/operator-call.ts'
 import { BalsaClient } from '../../src/client/client.ts'
 import { callCluster, callRuntime } from '../../src/client/network/cluster-call.ts'
 import { grpcConnector } from '../../src/client/network/grpc-connector.ts'
 import { unaryCall } from '../../src/client/network/unary-call.ts'
+import { diagnosisOf } from '../../src/common/errors.ts'
 import { Hosts } from '../../src/rpc/hosts.ts'
 import { statusMethod } from '../../src/wire/services.ts'
 import { FakeDns, type Response } from '../support/fake-dns.ts'
@@ -124,5 +128,20 @@ describe('a call during a slow lookup', () => {
     const call = new Outcome(callCluster(callRuntime(connector, clock), options))
     await clock.advance(2000)
     assert.match(call.error!.message, SLOW)
+    assert.equal(diagnosisOf(call.error), 'LOOKUP_PENDING')
   })
+
+  for (const isTimeoutGiven of [true, false])
+    it(`${isTimeoutGiven ? 'keeps an explicit' : 'restarts a default'} timeout of an operator`, async (t) => {
+      const gone = Object.assign(new Error('gone'), { code: 'ENOTFOUND' })
+      let fail = (): void => {}
+      t.mock.method(dns, 'lookup', (_name: string, _options: unknown, done: (error: Error) => void) => {
+        fail = () => done(gone)
+      })
+      const options = { endpoints: [`${isTimeoutGiven}.test:1`], timeoutMs: 400, isTimeoutGiven }
+      const call = listLimits(options).catch((error: Error) => error.message)
+      await (isTimeoutGiven ? call : sleep(1000))
+      fail()
+      assert.match(String(await call), isTimeoutGiven ? /true\.test is slow$/ : /gone|ENOTFOUND/)
+    })
 })

@@ -99,6 +99,17 @@ describe('a request for a name', () => {
     assert.deepEqual(lab.dns.started, ['a'])
   })
 
+  it('still blames a slow first lookup for a timeout that ends with it', async () => {
+    const lab = new Lab()
+    lab.dns.responses.set('a', [5000, 'new'])
+    const [kept, canceled] = [lab.request('a').request, lab.request('a').request]
+    await lab.clock.advance(5000)
+    canceled.cancel()
+    assert.deepEqual([kept.problem?.isPending, canceled.problem], [true, undefined])
+    await lab.clock.advance(250)
+    assert.equal(kept.problem, undefined)
+  })
+
   it('leaves no timer and starts no lookup once it is canceled', async () => {
     const lab = new Lab()
     await lab.prepare('late', [5000, 'old'])

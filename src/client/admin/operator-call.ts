@@ -12,7 +12,7 @@ import {
   type UnaryMethod,
   explainTokenMethod,
 } from '../../wire/services.ts'
-import { type BalsaError, isRateLimited } from '../../common/errors.ts'
+import { type BalsaError, diagnosisOf, isRateLimited } from '../../common/errors.ts'
 import { callCluster, callRuntime, type ClusterCall, isNodeUnavailable } from '../network/cluster-call.ts'
 import {
   clientHeaders,
@@ -38,6 +38,8 @@ export {
 export interface OperatorOptions {
   readonly endpoints: readonly string[]
   readonly timeoutMs: number
+  /** If false, the timeout starts again when it has passed during the first DNS lookup of a node. */
+  readonly isTimeoutGiven?: boolean
   readonly tls?: TlsOptions | undefined
   readonly login?: ImmediateLogin | undefined
   readonly name?: string | undefined
@@ -97,12 +99,12 @@ export async function callAsOperator<Request, Response>(
 export async function callEndpoints<Request, Response>(
   method: UnaryMethod<Request, Response>,
   request: Request,
-  { endpoints, timeoutMs, tls, login, name }: OperatorOptions,
+  { endpoints, timeoutMs, isTimeoutGiven = true, tls, login, name }: OperatorOptions,
   { isWrite = true, ...rules }: CallRules,
 ): Promise<{ readonly endpoint: string; readonly response: Response }> {
   const dial = { tls: tls && dialTls(tls), headers: clientHeaders(login, name), hosts: new Hosts(), isWrite }
   const anonymous = grpcConnector(dial.tls, clientHeaders(undefined, name))
-  return await callCluster(callRuntime(anonymous, systemClock({ keepAlive: true })), {
+  const call: ClusterCall<{ endpoint: string; response: Response }> = {
     ...rules,
     endpoints: endpoints.map(withoutScheme),
     timeoutMs,
@@ -111,5 +113,13 @@ export async function callEndpoints<Request, Response>(
       endpoint,
       response: await unaryCall(endpoint, method, request, remainingMs, { ...dial, signal }),
     }),
-  })
+  }
+  for (;;) {
+    try {
+      return await callCluster(callRuntime(anonymous, systemClock({ keepAlive: true })), call)
+    } catch (error) {
+      // With this diagnosis, no node has executed the request.
+      if (isTimeoutGiven || diagnosisOf(error) !== 'LOOKUP_PENDING') throw error
+    }
+  }
 }

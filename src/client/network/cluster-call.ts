@@ -6,7 +6,7 @@ import {
   UnauthenticatedError,
   UnavailableError,
 } from '../../common/errors.ts'
-import { type LookupProblem, withLookupProblem } from '../../common/resolver.ts'
+import type { LookupProblem } from '../../common/resolver.ts'
 import { mayBeSame } from '../../wire/admin/kinship.ts'
 import { type NodeStream, requestHello } from '../dispatch/node-stream.ts'
 import { SearchDriver, type SearchOwner } from '../search/driver.ts'
@@ -15,7 +15,7 @@ import { HEAD_START_MS, LEADER_SEARCH_MS, RACE_AFTER_MS, RETRY_MS } from '../sea
 import { type Hello, isCurrent, Topology } from '../search/topology.ts'
 import { UnknownMethodError } from './refusals.ts'
 import type { Connector } from './runtime.ts'
-import { UnreachedError } from './unary-call.ts'
+import { UnreachedError, unreachedInTime } from './unary-call.ts'
 
 export interface CallRuntime {
   readonly clock: Clock
@@ -370,7 +370,7 @@ class RunningCall<Response> implements SearchOwner {
       errors.find((error) => error instanceof UnavailableError) ??
       // An endpoint that is down may run a newer release, so a missing method does not outrank it.
       (failed.find(({ stage }) => stage !== 'spent') ?? failed[0])?.error ??
-      new UnreachedError(withLookupProblem(silence, this.#runtime.lookupProblem?.()))
+      unreachedInTime(silence, this.#runtime.lookupProblem?.())
     )
   }
 

@@ -11,7 +11,7 @@ import {
 import { DialedConnection, type DialOptions, splitAddress } from '../../rpc/dialed-connection.ts'
 import { ClientStream } from '../../rpc/client-stream.ts'
 import type { StreamStatus } from '../../rpc/message-stream.ts'
-import { withLookupProblem } from '../../common/resolver.ts'
+import { type LookupProblem, withLookupProblem } from '../../common/resolver.ts'
 import { status, describeStatus } from '../../rpc/status.ts'
 import { type ErrorDetail, errorIn } from '../../wire/errors/error-detail.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'
@@ -22,6 +22,12 @@ import { retryWithNewToken } from '../access/credentials.ts'
 
 /** The node definitely did not receive the request. */
 export class UnreachedError extends UnavailableError {}
+
+/** The error for a timeout before there was a connection. */
+export function unreachedInTime(message: string, lookup: LookupProblem | undefined): UnreachedError {
+  const diagnosis = lookup?.isPending ? 'LOOKUP_PENDING' : undefined
+  return new UnreachedError(withLookupProblem(message, lookup), { diagnosis })
+}
 
 const ABORTED_MESSAGE = 'the call was aborted'
 
@@ -106,11 +112,9 @@ function roundTrip(
       // If this process was stalled, the response may have arrived already. Handle that first.
       clock.soon(() => {
         const lookup = (stream ?? dial)?.lookupProblem
-        const reason = withLookupProblem(`no response within ${Math.round(timeoutMs)} ms`, lookup)
-        const diagnosis = lookup?.isPending ? 'LOOKUP_PENDING' : undefined
+        const reason = `no response within ${Math.round(timeoutMs)} ms`
         // Nothing was sent without a connection, so the caller may try another endpoint.
-        if (stream?.remoteIp === undefined)
-          reject(new UnreachedError(`${endpoint}: ${reason}`, { diagnosis }))
+        if (stream?.remoteIp === undefined) reject(unreachedInTime(`${endpoint}: ${reason}`, lookup))
         release()
         fail(reason)
       }),
