@@ -113,6 +113,16 @@ describe('a call during a slow lookup', () => {
     assert.equal(call.settled, true)
   })
 
+  it('extends it also if the lookup has ended shortly before', async () => {
+    const lab = new Lab([4600, 'new'])
+    const call = get(lab, 5000, true)
+    await lab.clock.advance(8000)
+    assert.equal(call.settled, false)
+    // At most one timeout after the lookup and the head start of its connection.
+    await lab.clock.advance(4600 + 250 + 5000 - 8000)
+    assert.equal(call.settled, true)
+  })
+
   for (const isWrite of [false, true])
     it(`has a diagnosis if it is a unary ${isWrite ? 'write' : 'read'}`, async () => {
       const { clock, hosts } = new Lab([5000, 'new'])

@@ -120,9 +120,8 @@ export function callLeader<Result>(
     const found = (refusal?: BalsaError): void => {
       const leader = deps.dispatcher.leaderEndpoint ?? deps.topology.configured[0]!
       observation?.sent(leader)
-      const remainingMs = deadline - clock.now()
-      const wasExtended = remainingMs <= 0 && deps.dispatcher.waitsForLookups
-      send(leader, wasExtended ? timeoutMs : Math.max(1, remainingMs), refusal).then(resolve, reject)
+      const endsAt = Math.max(deadline, deps.dispatcher.timeoutsRestartAt() + timeoutMs)
+      send(leader, Math.max(1, endsAt - clock.now()), refusal).then(resolve, reject)
     }
     // An authentication or permission error also means that the leader was found.
     const onReadError = (error: BalsaError): void => {
