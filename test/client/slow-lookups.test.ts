@@ -149,9 +149,12 @@ describe('a call during a slow lookup', () => {
         fail = () => done(gone)
       })
       const options = { endpoints: [`${isTimeoutGiven}.test:1`], timeoutMs: 400, isTimeoutGiven }
-      const call = listLimits(options).catch((error: Error) => error.message)
+      const call = assert.rejects(
+        listLimits(options),
+        isTimeoutGiven ? /true\.test is slow$/ : /gone|ENOTFOUND/,
+      )
       await (isTimeoutGiven ? call : sleep(1000))
       fail()
-      assert.match(String(await call), isTimeoutGiven ? /true\.test is slow$/ : /gone|ENOTFOUND/)
+      await call
     })
 })
