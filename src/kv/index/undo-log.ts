@@ -133,6 +133,16 @@ export class UndoLog {
     }
   }
 
+  /**
+   * Looks for a key's next record, from the given number to the end of its chunk. Returns the number at which it
+   * stopped: that of the record, or else the first one after the chunk.
+   */
+  seek(cell: number, from: number): number {
+    const start = from % CHUNK_SIZE
+    const at = this.#chunkOf(from).cells.indexOf(cell, start)
+    return from - start + (at === -1 ? CHUNK_SIZE : at)
+  }
+
   /** True if the record with this number is the one for which `push` returned `ref`. */
   hasRef(number: number, ref: number): boolean {
     return number % WRAP === ref
@@ -197,7 +207,11 @@ export class UndoLog {
 /** The maximum number of a key's older changes to visit in one step. */
 const RECORDS_PER_STEP = 1000
 
-/** Finds a key's state at a revision by walking back from its newest change. */
+/**
+ * Finds a key's state at a revision, which is what the key's first later change replaced. It searches from both ends:
+ * back from the key's newest change, which is fast for a key that rarely changes, and forward from the revision through
+ * the changes of all keys, which is fast for one that changes often.
+ */
 export class HistorySearch {
   readonly #index: KeyIndex
   readonly #undoLog: UndoLog
@@ -205,6 +219,8 @@ export class HistorySearch {
   #revision: number
   /** The record that the search has reached, or 0 at the start. */
   #ref = 0
+  /** The number of the record that the forward search has reached, once it has begun. */
+  #forward: number | undefined
 
   /** @param cell the key's cell, or 0 if the key is unknown */
   constructor({ index, undoLog }: { index: KeyIndex; undoLog: UndoLog }, cell: number, revision: number) {
@@ -217,6 +233,7 @@ export class HistorySearch {
   /** Sets an older target revision. The search continues from where it is. */
   retarget(revision: number): void {
     this.#revision = revision
+    this.#forward = undefined
   }
 
   /**
@@ -236,6 +253,16 @@ export class HistorySearch {
         return this.#undoLog.location(this.#ref)
       this.#ref = older
     }
-    return undefined
+    return this.#stepForward()
+  }
+
+  /** The key has a change after the revision, so this ends before the queue does. */
+  #stepForward(): number | undefined {
+    const undoLog = this.#undoLog
+    this.#forward = undoLog.seek(this.#cell, this.#forward ?? undoLog.first(this.#revision + 1))
+    const { cell, location } = undoLog.record(this.#forward)
+    if (cell !== this.#cell) return undefined
+    this.#ref = this.#forward >>> 0
+    return location
   }
 }
