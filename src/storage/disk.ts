@@ -14,7 +14,7 @@ export interface Disk {
    * Returns all records of a small, closed database, in order. Unlike opening it, this writes nothing. Rejects like
    * `verifyDatabase`, also if the database is missing.
    */
-  readDatabase(name: string, options?: ReadOptions): Promise<Row[]>
+  readDatabase(name: string, options?: ReadOptions): Promise<Rows>
   /**
    * Verifies every file of a database, which may be open. Rejects with DamagedDataError, naming the file, or
    * DiskError. Absent if the disk has no files.
@@ -81,6 +81,13 @@ export function asideName(name: string, names: readonly string[]): string {
 }
 
 export type Row = [key: Uint8Array, value: Uint8Array]
+
+/** Rows in the order of their keys, such as an array. */
+export interface Rows {
+  readonly length: number
+  at(index: number): Row | undefined
+  slice(start?: number, end?: number): Row[]
+}
 
 /** The space available to this process on a file system, and the file system's total size, in bytes. */
 export interface DiskSpace {

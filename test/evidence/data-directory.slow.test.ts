@@ -144,7 +144,7 @@ describe('a data directory', needs('posix'), () => {
     it('is trimmed to a checkpoint at any entry from the end of that segment on, and to none before', async () => {
       const disk = await NodeDisk.open(fresh())
       const firstAfter = Buffer.from(
-        (await disk.readDatabase(names.active)).find(([key]) => key.length === 8)![0],
+        (await disk.readDatabase(names.active)).slice().find(([key]) => key.length === 8)![0],
       )
       const end = firstAfter.readUInt32BE(4) - 1
       for (const index of [end - 1, end, end + 1, end + 25, Infinity]) {

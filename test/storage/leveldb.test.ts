@@ -143,10 +143,11 @@ function records(contents: readonly string[]): Buffer {
   return Buffer.concat(parts)
 }
 
-function read(bytes: Buffer, keep = 100): RecordLog {
-  const reader = new RecordLogReader(keep)
+function read(bytes: Buffer, keep = 100): RecordLog & { records: Buffer[] } {
+  const records: Buffer[] = []
+  const reader = new RecordLogReader(keep, (record) => records.push(Buffer.from(record)))
   for (let at = 0; at < bytes.length; at += BLOCK_SIZE) reader.block(bytes.subarray(at, at + BLOCK_SIZE))
-  return reader.finish()
+  return { ...reader.finish(), records }
 }
 
 describe('a LevelDB database', needs('posix'), () => {

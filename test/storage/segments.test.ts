@@ -208,7 +208,7 @@ describe('a log in segments', () => {
     await until('the removal', async () => segmentsIn(await disk.list()).every((it) => it === 0 || it >= 5))
     await assert.rejects(Segments.open(disk), WrongDirectoryError)
     await log.store.close()
-    assert.deepEqual(await disk.readDatabase('log'), [])
+    assert.deepEqual((await disk.readDatabase('log')).slice(), [])
   })
 
   it('leaves no trimmed value in the files of the first database, even if 0.6.0 did', async () => {
@@ -395,7 +395,7 @@ describe('reading a closed database', () => {
       const hex = (rows: Uint8Array[][]) =>
         rows.map((row) => row.map((it) => Buffer.from(it).toString('hex')))
       assert.ok(expected.length > 10)
-      assert.deepEqual(hex(await disk.readDatabase('any')), hex(expected))
+      assert.deepEqual(hex((await disk.readDatabase('any')).slice()), hex(expected))
     }
   })
 })

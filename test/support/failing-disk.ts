@@ -6,7 +6,7 @@ import type {
   ReadOptions,
   Disk,
   DiskSpace,
-  Row,
+  Rows,
   SlotFile,
 } from '../../src/storage/disk.ts'
 
@@ -42,7 +42,7 @@ export class FailingDisk implements Disk {
     }
   }
 
-  readDatabase(name: string, options?: ReadOptions): Promise<Row[]> {
+  readDatabase(name: string, options?: ReadOptions): Promise<Rows> {
     return this.#disk.readDatabase(name, options)
   }
 

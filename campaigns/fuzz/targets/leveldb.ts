@@ -100,7 +100,7 @@ const log: Target = {
     ]
   },
   run(input) {
-    const reader = new RecordLogReader(input.length % 2 === 0 ? Infinity : 12)
+    const reader = new RecordLogReader(input.length % 2 === 0 ? Infinity : 12, () => {})
     const parts = splitParts(input, 4)
     for (const [i, part] of parts.entries()) {
       const block = Buffer.concat(

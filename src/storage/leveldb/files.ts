@@ -1,4 +1,5 @@
 import * as path from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { readdir, readFile, type FileHandle } from 'node:fs/promises'
 import { FormatError, Cursor } from './format.ts'
 import { BLOCK_SIZE, RecordLogReader, type RecordLog } from './record-log.ts'
@@ -24,6 +25,9 @@ export interface LiveFiles {
 /** A multiple of the block size. */
 const READ_BYTES = 32 * BLOCK_SIZE
 
+/** One read may have thousands of records. This many take less than a millisecond. */
+const TURN_RECORDS = 1000
+
 /**
  * Finds the database's files: CURRENT names the MANIFEST, which names the rest. Throws CorruptFileError if either of
  * them, or the oldest write-ahead file in use, is missing or corrupt.
@@ -31,9 +35,10 @@ const READ_BYTES = 32 * BLOCK_SIZE
 export async function readLiveFiles(directory: string, pace: Pace): Promise<LiveFiles> {
   const manifest = await readCurrent(directory)
   const location = path.join(directory, manifest)
-  const log = await readRecordLog(location, Infinity, pace)
+  const records: Buffer[] = []
+  const log = await readRecordLog(location, Infinity, pace, (record) => records.push(Buffer.from(record)))
   if (log.damage !== undefined) throw corruptionError(location, log.damage)
-  const { tables, logNumber, lastSequence } = withFileName(location, () => replayManifest(log.records))
+  const { tables, logNumber, lastSequence } = withFileName(location, () => replayManifest(records))
   const files = await readdir(directory)
   const writeAhead = files
     .flatMap((file) => /^(\d+)\.log$/.exec(file)?.[1] ?? [])
@@ -53,12 +58,21 @@ export function writeAheadPath(directory: string, number: number): string {
 }
 
 /**
- * Reads and verifies a file in the log format, truncating each record to `keep` bytes. Throws CorruptFileError if the
+ * Reads and verifies a file in the log format, as `RecordLogReader` does. Throws CorruptFileError if the
  * file is missing.
  */
-export async function readRecordLog(location: string, keep: number, pace: Pace): Promise<RecordLog> {
+export async function readRecordLog(
+  location: string,
+  keep: number,
+  pace: Pace,
+  onRecord: (record: Buffer) => void,
+): Promise<RecordLog> {
   return withFile(location, async (file, size) => {
-    const reader = new RecordLogReader(keep)
+    let records = 0
+    const reader = new RecordLogReader(keep, (record) => {
+      records++
+      onRecord(record)
+    })
     const buffer = Buffer.allocUnsafe(Math.min(READ_BYTES, size))
     for (let offset = 0; offset < size; offset += buffer.length) {
       const bytes = buffer.subarray(0, Math.min(buffer.length, size - offset))
@@ -66,6 +80,9 @@ export async function readRecordLog(location: string, keep: number, pace: Pace):
       await readFully(file, bytes, offset)
       for (let block = 0; block < bytes.length; block += BLOCK_SIZE) {
         reader.block(bytes.subarray(block, block + BLOCK_SIZE))
+        if (records < TURN_RECORDS) continue
+        records = 0
+        await nextTurn()
       }
     }
     return reader.finish()

@@ -52,7 +52,10 @@ export class Cursor {
   }
 }
 
-/** Receives a put, or a deletion if `value` is undefined. The change with the highest sequence number counts. */
+/**
+ * Receives a put, or a deletion if `value` is undefined. The change with the highest sequence number counts. The buffers
+ * are valid only during the call.
+ */
 export type ChangeListener = (key: Buffer, value: Buffer | undefined, sequence: number) => void
 
 /** The types of changes (db/dbformat.h). */

@@ -14,10 +14,8 @@ export interface Defect {
   readonly what: string
 }
 
-/** The contents of a file in the log format. */
+/** The defects of a file in the log format. */
 export interface RecordLog {
-  /** The records in order, each truncated to the requested length. */
-  readonly records: readonly Buffer[]
   /** The start of a torn write, which a crash can leave at the end of a file. No complete record follows it. */
   readonly torn: Defect | undefined
   /** A defect that a crash cannot explain, because complete records follow it. */
@@ -33,7 +31,7 @@ export interface RecordLog {
  */
 export class RecordLogReader {
   readonly #keep: number
-  readonly #records: Buffer[] = []
+  readonly #onRecord: (record: Buffer) => void
   #offset = 0
   #defect: Defect | undefined
   #damage: Defect | undefined
@@ -42,9 +40,13 @@ export class RecordLogReader {
   #fragmentBytes = 0
   #recordOffset = 0
 
-  /** @param keep the number of bytes to keep from the start of each record */
-  constructor(keep: number) {
+  /**
+   * @param keep the number of bytes to keep from the start of each record
+   * @param onRecord receives each record before the first defect. Its buffer is valid only during the call.
+   */
+  constructor(keep: number, onRecord: (record: Buffer) => void) {
     this.#keep = keep
+    this.#onRecord = onRecord
   }
 
   /** Processes the next block. Every block except the last must be BLOCK_SIZE bytes long. */
@@ -64,7 +66,7 @@ export class RecordLogReader {
   finish(): RecordLog {
     if (this.#fragments !== undefined)
       this.#noteDefect(this.#recordOffset, 'a record is missing its last fragment')
-    return { records: this.#records, torn: this.#defect, damage: this.#damage }
+    return { torn: this.#defect, damage: this.#damage }
   }
 
   /** Processes the fragment at `position`. Returns its length including the header, or undefined if it is invalid. */
@@ -94,9 +96,11 @@ export class RecordLogReader {
       // After a defect, this is the remainder of a record in the torn tail. Otherwise, its first fragment is missing.
       if (this.#defect === undefined)
         this.#damage ??= { offset: at, what: 'a record is missing its first fragment' }
-    } else {
+    } else if (type === Fragment.Full)
+      this.#complete(bytes.subarray(start, Math.min(end, start + this.#keep)))
+    else {
       this.#append(this.#fragments, bytes.subarray(start, end))
-      if (type === Fragment.Full || type === Fragment.Last) this.#complete(this.#fragments)
+      if (type === Fragment.Last) this.#complete(Buffer.concat(this.#fragments))
     }
     return end - position
   }
@@ -108,9 +112,9 @@ export class RecordLogReader {
     fragments.push(Buffer.from(kept))
   }
 
-  #complete(fragments: Buffer[]): void {
-    this.#records.push(fragments.length === 1 ? fragments[0]! : Buffer.concat(fragments))
+  #complete(record: Buffer): void {
     this.#fragments = undefined
+    if (this.#damage === undefined) this.#onRecord(record)
   }
 
   /**

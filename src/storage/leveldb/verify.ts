@@ -1,6 +1,5 @@
 import { stat } from 'node:fs/promises'
 import * as path from 'node:path'
-import { setImmediate as nextTurn } from 'node:timers/promises'
 import {
   CorruptFileError,
   corruptionError,
@@ -8,7 +7,6 @@ import {
   readLiveFiles,
   readRecordLog,
   withFile,
-  withFileName,
   writeAheadPath,
   type LiveFiles,
   type Pace,
@@ -39,9 +37,6 @@ const BATCH_HEADER_BYTES = 12
 
 /** At full speed, some tables are read while the checksums of another are computed. */
 const CONCURRENT_TABLES = 4
-
-/** A write-ahead file may have tens of thousands of batches. This many take about a millisecond to report. */
-const TURN_BATCHES = 500
 
 /** The maximum number of attempts to read files that are being modified concurrently. */
 const MAX_ATTEMPTS = 5
@@ -161,22 +156,19 @@ class DatabaseVerifier {
       let torn: CorruptFileError | undefined
       for (const number of writeAhead) {
         const location = writeAheadPath(this.#directory, number)
-        const log = await readRecordLog(location, onChange ? Infinity : BATCH_HEADER_BYTES, this.#pace)
-        if (log.damage !== undefined) throw corruptionError(location, log.damage)
-        for (const [i, record] of log.records.entries()) {
-          if (onChange !== undefined && i % TURN_BATCHES === TURN_BATCHES - 1) await nextTurn()
+        const keep = onChange ? Infinity : BATCH_HEADER_BYTES
+        const log = await readRecordLog(location, keep, this.#pace, (batch) => {
           if (torn !== undefined) throw torn
-          if (record.length < BATCH_HEADER_BYTES)
-            throw new CorruptFileError(`${location}: a batch is too short`)
-          const sequence = Number(record.readBigUInt64LE(0))
-          if (next === undefined ? sequence > lastSequence + 1 : sequence !== next) {
-            throw new CorruptFileError(
-              `${location}: expected sequence number ${next ?? lastSequence + 1}, but found ${sequence}`,
+          if (batch.length < BATCH_HEADER_BYTES) throw new FormatError('a batch is too short')
+          const sequence = batch.readUInt32LE(0) + batch.readUInt32LE(4) * 2 ** 32
+          if (next === undefined ? sequence > lastSequence + 1 : sequence !== next)
+            throw new FormatError(
+              `expected sequence number ${next ?? lastSequence + 1}, but found ${sequence}`,
             )
-          }
-          next = sequence + record.readUInt32LE(8)
-          if (onChange !== undefined) withFileName(location, () => reportChanges(record, sequence, onChange))
-        }
+          next = sequence + batch.readUInt32LE(8)
+          if (onChange !== undefined) reportChanges(batch, sequence, onChange)
+        })
+        if (log.damage !== undefined) throw corruptionError(location, log.damage)
         if (log.torn !== undefined) torn = corruptionError(location, log.torn)
         this.#files++
       }

@@ -32,8 +32,9 @@ export function indexKey(index: LogIndex): Uint8Array {
 /** Decodes an index key. Returns NaN for any other key. */
 export function indexOfKey(key: Uint8Array): LogIndex {
   if (key.length !== 8) return Number.NaN
-  const bytes = Buffer.from(key.buffer, key.byteOffset, key.length)
-  return bytes.readUInt32BE(0) * 0x1_0000_0000 + bytes.readUInt32BE(4)
+  let index = 0
+  for (let i = 0; i < 8; i++) index = index * 256 + key[i]!
+  return index
 }
 
 /** The key range that contains exactly the entry records. */

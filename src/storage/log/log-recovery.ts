@@ -12,10 +12,16 @@ import { indexOfKey } from './log-records.ts'
 import type { OpenLogOptions, RecoveredLog } from './log-store.ts'
 import { positionOf } from './merge-writes.ts'
 
-/** One of the most recent records, retained until the scan reaches the end of the log. */
-interface KeptRecord {
+/**
+ * Records are joined into buffers of this size. Many small ones waste memory and the collector's time, and a single huge
+ * one keeps every entry alive.
+ */
+const GROUP_BYTES = 64 * 1024
+
+/** Some of the most recent records, retained until the scan reaches the end of the log. */
+interface RecordGroup {
   readonly bytes: Uint8Array
-  /** The entry before the record's first entry. */
+  /** The entry before the group's first entry. */
   readonly previous: LogPosition
 }
 
@@ -52,8 +58,10 @@ class LogScanner {
   readonly #options: ScanOptions
   readonly #configurations: IndexedConfiguration[] = []
   readonly #termStarts: { term: Term; index: LogIndex }[] = []
-  readonly #kept: KeptRecord[] = []
+  readonly #kept: RecordGroup[] = []
   #keptBytes = 0
+  /** The records after the last group. */
+  #ungrouped: { readonly records: Uint8Array[]; readonly previous: LogPosition; bytes: number } | undefined
   #anchor: LogPosition | undefined
   last: LogPosition
 
@@ -89,7 +97,7 @@ class LogScanner {
     this.#addEntries(entries, previous.term)
     this.last = positionOf(entries[entries.length - 1]!)
     this.#options.onRecord?.(this.last, bytes.length)
-    this.#keep({ bytes, previous })
+    this.#keep(bytes, previous)
   }
 
   finish(): LogScan {
@@ -158,27 +166,31 @@ class LogScanner {
     }
   }
 
-  /** Retains only as many complete records as the tail may need, so that a long log does not exhaust memory. */
-  #keep(record: KeptRecord): void {
-    this.#kept.push(record)
-    this.#keptBytes += record.bytes.length
-    let surplus = 0
-    while (surplus < this.#kept.length) {
-      const oldest = this.#kept[surplus]!
-      if (this.#keptBytes - oldest.bytes.length < this.#options.tailBytes) break
-      this.#keptBytes -= oldest.bytes.length
-      surplus++
-    }
-    if (surplus > 0) this.#kept.splice(0, surplus)
+  #keep(record: Uint8Array, previous: LogPosition): void {
+    if (this.#ungrouped !== undefined && this.#ungrouped.bytes + record.length > GROUP_BYTES)
+      this.#closeGroup()
+    this.#ungrouped ??= { records: [], previous, bytes: 0 }
+    this.#ungrouped.records.push(record)
+    this.#ungrouped.bytes += record.length
   }
 
-  /** Returns the newest entries that fit in `tailBytes`, decoded again from buffers that hold nothing else. */
+  /** Retains only as many groups as the tail may need, so that a long log does not exhaust memory. */
+  #closeGroup(): void {
+    if (this.#ungrouped === undefined) return
+    const [kept, { records, previous, bytes }] = [this.#kept, this.#ungrouped]
+    this.#ungrouped = undefined
+    kept.push({ bytes: records.length === 1 ? records[0]! : Buffer.concat(records, bytes), previous })
+    this.#keptBytes += bytes
+    while (kept.length > 0 && this.#keptBytes - kept[0]!.bytes.length >= this.#options.tailBytes)
+      this.#keptBytes -= kept.shift()!.bytes.length
+  }
+
+  /** Returns the newest entries that fit in `tailBytes`, decoded again from their groups. */
   #tail(): { tail: LogEntry[]; tailPrevious: LogPosition } {
+    this.#closeGroup()
     const tail: LogEntry[] = []
-    for (const group of groupRecords(this.#kept)) {
-      const bytes = group.length === 1 ? group[0]!.bytes : Buffer.concat(group.map((record) => record.bytes))
-      for (const entry of this.#decode(bytes, group[0]!.previous)) tail.push(entry)
-    }
+    for (const { bytes, previous } of this.#kept)
+      for (const entry of this.#decode(bytes, previous)) tail.push(entry)
     let start = tail.length
     let remainingBytes = this.#options.tailBytes
     while (start > 0 && tail[start - 1]!.size <= remainingBytes) remainingBytes -= tail[--start]!.size
@@ -196,24 +208,4 @@ class LogScanner {
   #damaged(what: string, cause?: unknown): Error {
     return damaged(`The log in ${this.#path}: ${what}`, cause)
   }
-}
-
-/**
- * Groups records into medium-sized buffers: many small ones waste memory, and a single huge one keeps every entry
- * alive.
- */
-function* groupRecords(records: readonly KeptRecord[]): Generator<KeptRecord[]> {
-  const limit = 64 * 1024
-  let group: KeptRecord[] = []
-  let bytes = 0
-  for (const record of records) {
-    if (group.length > 0 && bytes + record.bytes.length > limit) {
-      yield group
-      group = []
-      bytes = 0
-    }
-    group.push(record)
-    bytes += record.bytes.length
-  }
-  if (group.length > 0) yield group
 }

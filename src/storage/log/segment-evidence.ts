@@ -16,12 +16,12 @@ export async function assertCatalogIsCurrent(disk: Disk, catalog: Catalog | unde
   for (const number of segmentsIn(await disk.list())) {
     const name = segmentName(number)
     if (number <= (catalog?.newest ?? 0) || (await disk.kindOf(name)) !== 'used') continue
-    const [row] = await disk.readDatabase(name, { key: EXTENTS_KEY }).catch((error: unknown) => {
+    const rows = await disk.readDatabase(name, { key: EXTENTS_KEY }).catch((error: unknown) => {
       // If it is a segment after all, the log is behind its mark.
       if (error instanceof StopError) return []
       throw error
     })
-    const label = labelOf(row?.[1])
+    const label = labelOf(rows.at(0)?.[1])
     if (label?.segment === number && label.logId === (catalog?.logId ?? label.logId))
       throw damaged(`${disk.path}/${CATALOG_FILE} is missing, or older than ${name}`)
   }

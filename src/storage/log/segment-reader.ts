@@ -1,5 +1,5 @@
 import type { LogIndex } from '../../raft/types.ts'
-import type { Database, DatabaseIterator, DatabaseRange, Row } from '../disk.ts'
+import type { Database, DatabaseIterator, DatabaseRange, Row, Rows } from '../disk.ts'
 import type { Extent } from './extents.ts'
 import type { EntryRecords } from './log-reader.ts'
 import { ENTRY_KEYS, indexKey, indexOfKey } from './log-records.ts'
@@ -12,7 +12,7 @@ export interface SegmentSource {
   /** Returns undefined if the segment is closed. */
   databaseOf(segment: number): Database | undefined
   /** Returns the verified records of a closed segment. */
-  load(segment: number): Promise<Row[]>
+  load(segment: number): Promise<Rows>
 }
 
 /** Up to `count` records that start between two indexes, inclusive. */
@@ -23,11 +23,6 @@ interface Page {
   readonly count: number
 }
 
-interface ClosedSegment {
-  readonly rows: readonly Row[]
-  readonly indexes: readonly LogIndex[]
-}
-
 /**
  * Presents the entry records of all extents as one range of keys. Unlike a database's, an iterator is no snapshot: after
  * a trim or a truncation, its caller finds a gap or a broken chain of checksums.
@@ -35,7 +30,7 @@ interface ClosedSegment {
 export class SegmentReader implements EntryRecords {
   readonly #source: SegmentSource
   /** The most recently used one comes last. */
-  readonly #cache = new Map<number, Promise<ClosedSegment>>()
+  readonly #cache = new Map<number, Promise<Rows>>()
 
   constructor(source: SegmentSource) {
     this.#source = source
@@ -91,9 +86,9 @@ export class SegmentReader implements EntryRecords {
     return readClosed(await this.#load(segment), page)
   }
 
-  #load(segment: number): Promise<ClosedSegment> {
+  #load(segment: number): Promise<Rows> {
     const cache = this.#cache
-    const loading = cache.get(segment) ?? this.#source.load(segment).then(indexed)
+    const loading = cache.get(segment) ?? this.#source.load(segment)
     cache.delete(segment)
     cache.set(segment, loading)
     if (cache.size > CACHED_SEGMENTS) cache.delete(cache.keys().next().value!)
@@ -113,15 +108,21 @@ async function readOpen(database: Database, { count, first, last, reverse }: Pag
   }
 }
 
-function readClosed({ indexes, rows }: ClosedSegment, { count, first, last, reverse }: Page): Row[] {
-  const start = indexes.findLastIndex((index) => index < first) + 1
-  const end = indexes.findLastIndex((index) => index <= last) + 1
+function readClosed(rows: Rows, { count, first, last, reverse }: Page): Row[] {
+  const [start, end] = [countBefore(rows, first), countBefore(rows, last + 1)]
   return reverse
     ? rows.slice(Math.max(start, end - count), end).reverse()
     : rows.slice(start, Math.min(end, start + count))
 }
 
-function indexed(records: readonly Row[]): ClosedSegment {
-  const rows = records.filter(([key]) => indexOfKey(key) > 0)
-  return { rows, indexes: rows.map(([key]) => indexOfKey(key)) }
+/** The number of rows whose keys sort before that of an index. */
+function countBefore(rows: Rows, index: LogIndex): number {
+  const key = indexKey(index)
+  let [low, high] = [0, rows.length]
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if (Buffer.compare(rows.at(middle)![0], key) < 0) low = middle + 1
+    else high = middle
+  }
+  return low
 }

@@ -1,6 +1,6 @@
 import { DamagedDataError, StopError } from '../../common/errors.ts'
 import { damaged, orDamage } from '../disk-failure.ts'
-import type { Database, DatabaseBatch, Disk, Pace, Row } from '../disk.ts'
+import type { Database, DatabaseBatch, Disk, Pace, Row, Rows } from '../disk.ts'
 import { type Extent, extentsAfter, type Placement } from './extents.ts'
 import type { EntryRecords } from './log-reader.ts'
 import { stateIn, EXTENTS_KEY, readState, STATE_KEY } from './log-records.ts'
@@ -200,11 +200,13 @@ export class Segments implements SegmentSource {
     return segment === this.#active.number ? this.active : undefined
   }
 
-  async load(segment: number): Promise<Row[]> {
+  async load(segment: number): Promise<Rows> {
     if (segment === 0 && this.#first instanceof DamagedDataError) throw this.#first
     await this.#closing
     const rows = await this.#disk.readDatabase(segmentName(segment))
-    this.#decodeExtents(segment, rows.find(([key]) => Buffer.compare(key, EXTENTS_KEY) === 0)?.[1])
+    // Only the state record sorts before it.
+    const isExtents = ([key]: Row): boolean => Buffer.compare(key, EXTENTS_KEY) === 0
+    this.#decodeExtents(segment, rows.slice(0, 2).find(isExtents)?.[1])
     return rows
   }
 
@@ -239,7 +241,7 @@ export class Segments implements SegmentSource {
     const [name, { path }] = [segmentName(segment), this.#disk]
     // The batch may move from the write-ahead file to a table during an attempt.
     for (let attempt = 0; attempt < MAX_READ_ATTEMPTS; attempt++) {
-      const [row] = await this.#disk.readDatabase(name, { key: STATE_KEY, pace })
+      const row = (await this.#disk.readDatabase(name, { key: STATE_KEY, pace })).at(0)
       if (row !== undefined && stateIn(row[1], path).batchNumber >= batchNumber) return
     }
     throw damaged(`${path}/${name} has lost its end, with batch ${batchNumber}`)

@@ -77,7 +77,7 @@ async function findRemains(disk: Disk): Promise<Remains | undefined> {
 async function remainsIn(disk: Disk, segment: number): Promise<Remains | undefined> {
   const { path } = disk
   const recordOf = async (key: Uint8Array): Promise<Uint8Array | undefined> =>
-    (await disk.readDatabase(segmentName(segment), { key }))[0]?.[1]
+    (await disk.readDatabase(segmentName(segment), { key })).at(0)?.[1]
   const state = await recordOf(STATE_KEY)
   if (state === undefined) return undefined
   if (segment === 0) return { state: stateIn(state, path), extents: [{ segment, firstIndex: 1 }] }
