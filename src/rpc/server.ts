@@ -315,7 +315,7 @@ class ClientConnection implements AcceptedConnection {
       backlog: this.#backlog,
       limits: this.#limits,
       reader: scheduler && ((socket, receive) => socketReader(scheduler, socket, receive, this.#account)),
-      inTurn: scheduler && ((work) => scheduler.run(Priority.Input, this.#account ?? this, work)),
+      inTurn: scheduler && ((work) => scheduler.run(Priority.Background, this.#account ?? this, work)),
     }
     this.#connection =
       stack?.(incoming.socket, this, {

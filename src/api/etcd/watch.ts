@@ -168,7 +168,7 @@ export class WatchStream implements IncomingListener {
     // Even the first batch needs a turn, because thousands of streams can end simultaneously.
     for (let hasMore = true; hasMore;)
       hasMore = await this.#deps.scheduler.result(
-        Priority.Input,
+        Priority.Background,
         this.#stream.account ?? this.#stream.connection,
         closeSome,
       )
