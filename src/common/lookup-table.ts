@@ -27,9 +27,17 @@ export type NameState = { readonly addresses: readonly string[] } & (
 
 const UNKNOWN: NameState = Object.freeze({ name: 'unknown', addresses: [] })
 
+/** A lookup in flight. */
+export interface Lookup {
+  readonly name: string
+  readonly startedAt: number
+  /** The earlier lookup that it repeats, if any. */
+  readonly original?: Lookup
+}
+
 /**
  * Decides when to look up a name, and which addresses to use meanwhile. Node runs two lookups at a time and cannot
- * cancel one. So each name has at most one in flight, and the names that are slow to fail take turns in one slot, which
+ * cancel one. So a name's callers share one lookup, and the names that are slow to fail take turns in one slot, which
  * leaves the other to the rest. There is no further backoff, because it would delay finding a name that has come back.
  *
  * It has no timers and does no I/O.
@@ -37,8 +45,10 @@ const UNKNOWN: NameState = Object.freeze({ name: 'unknown', addresses: [] })
 export class LookupTable {
   /** The oldest result comes first. */
   readonly #states = new Map<string, NameState>()
-  /** When each lookup in flight was started. */
-  readonly #inFlight = new Map<string, number>()
+  /** The lookups whose results are awaited. */
+  readonly #inFlight = new Map<string, Lookup>()
+  /** Also counts repetitions, and the lookups that they have overtaken. */
+  #running = 0
   /** The name in flight that was slow to fail last time. */
   #retried: string | undefined
 
@@ -51,22 +61,40 @@ export class LookupTable {
 
   /** How long the name's lookup has been in flight, in milliseconds; 0 if there is none. */
   elapsedMs(name: string, now: number): number {
-    return now - (this.#inFlight.get(name) ?? now)
+    return now - (this.#inFlight.get(name)?.startedAt ?? now)
   }
 
-  /** Returns true if the caller must look up the name now, and then call `finish`. */
-  start(name: string, now: number): boolean {
-    if (this.#inFlight.has(name)) return false
+  /** If this returns a lookup, the caller must run it now, and then call `finish`. */
+  start(name: string, now: number): Lookup | undefined {
+    if (this.#inFlight.has(name)) return undefined
     if (isSlowToFail(this.stateOf(name, now))) {
-      if (this.#retried !== undefined) return false
+      if (this.#retried !== undefined) return undefined
       this.#retried = name
     }
-    this.#inFlight.set(name, now)
-    return true
+    const lookup = { name, startedAt: now }
+    this.#inFlight.set(name, lookup)
+    this.#running++
+    return lookup
   }
 
-  finish(name: string, result: readonly string[] | Error, now: number): NameState {
-    const state = stateAfter(this.stateOf(name, now), result, this.elapsedMs(name, now), now)
+  /**
+   * Like `start`, for a lookup that is taking long. A lost packet delays it by seconds, but not the next one. It is
+   * repeated only if the name was not slow before, and the other slot is free.
+   */
+  repeat(name: string, now: number): Lookup | undefined {
+    const [original, state] = [this.#inFlight.get(name), this.stateOf(name, now)]
+    if (original === undefined || this.#running > 1 || state.name === 'late' || isSlowToFail(state))
+      return undefined
+    this.#running++
+    return { name, startedAt: now, original }
+  }
+
+  /** Returns the name's new state, or undefined if another lookup has overtaken this one. */
+  finish(lookup: Lookup, result: readonly string[] | Error, now: number): NameState | undefined {
+    const { name, startedAt, original = lookup } = lookup
+    this.#running--
+    if (this.#inFlight.get(name) !== original) return undefined
+    const state = stateAfter(this.stateOf(name, now), result, now - startedAt, now)
     this.#inFlight.delete(name)
     if (this.hasTurn(name)) this.#retried = undefined
     this.#states.delete(name)

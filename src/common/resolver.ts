@@ -1,13 +1,16 @@
 import dns from 'node:dns'
 import { type Clock, systemClock, type Timer } from './clock.ts'
 import { describeSocketError } from './system-errors.ts'
-import { LookupTable, type NameState } from './lookup-table.ts'
+import { type Lookup, LookupTable, type NameState } from './lookup-table.ts'
 
 /**
  * How long a lookup may take before the last addresses are used, in milliseconds. It is also how long those may take
  * before a lookup follows.
  */
 const HEAD_START_MS = 250
+
+/** A lookup may be repeated after this many milliseconds. By then, a caller with several names has started its second. */
+const REPEAT_MS = 400
 
 /** Receives the addresses of a name, never before `Resolver.resolve` has returned. */
 export interface LookupListener {
@@ -76,7 +79,11 @@ export class Resolver {
     const delayMs = isLate ? 0 : Math.max(0, headStartMs - this.#elapsedMs(key))
     waiter.timers.delay = this.#clock.after(delayMs, () => listener.delayed(this.#stateOf(key).addresses))
     if (isLate) this.#startLater(key, waiter)
-    else this.#start(key)
+    else {
+      this.#start(key)
+      const repeat = (): void => this.#run(waiter, this.#table.repeat(key, this.#clock.now()))
+      waiter.timers.lookup = this.#clock.after(Math.max(0, REPEAT_MS - this.#elapsedMs(key)), repeat)
+    }
     const problemOf = (): LookupProblem | undefined => {
       if (this.#waiters.get(key)?.has(waiter)) return this.#problemOf(key, name)
       return this.#clock.now() < (waiter.pendingUntil ?? -Infinity) ? slowLookup(name, true) : undefined
@@ -91,8 +98,12 @@ export class Resolver {
 
   #start(key: string): void {
     const [waiter] = this.#waiters.get(key) ?? []
-    if (waiter === undefined || !this.#table.start(key, this.#clock.now())) return
-    const finish = (result: readonly string[] | Error): void => this.#finish(key, result)
+    if (waiter !== undefined) this.#run(waiter, this.#table.start(key, this.#clock.now()))
+  }
+
+  #run(waiter: Waiter, lookup: Lookup | undefined): void {
+    if (lookup === undefined) return
+    const finish = (result: readonly string[] | Error): void => this.#finish(lookup, result)
     waiter.lookUp().then(finish, finish)
   }
 
@@ -101,10 +112,12 @@ export class Resolver {
     timers.lookup = this.#clock.after(HEAD_START_MS, () => this.#start(key))
   }
 
-  #finish(key: string, result: readonly string[] | Error): void {
+  #finish(lookup: Lookup, result: readonly string[] | Error): void {
+    const key = lookup.name
     const hadTurn = this.#table.hasTurn(key)
     const isFirst = this.#stateOf(key).name === 'unknown'
-    const state = this.#table.finish(key, result, this.#clock.now())
+    const state = this.#table.finish(lookup, result, this.#clock.now())
+    if (state === undefined) return
     // Before the listeners, which may ask again immediately.
     if (hadTurn) for (const other of this.#table.slowToFail()) if (other !== key) this.#start(other)
     for (const waiter of [...(this.#waiters.get(key) ?? [])]) {
@@ -157,9 +170,11 @@ export const SYSTEM_RESOLVER: Resolver = new Resolver(
   systemClock({ keepAlive: true }),
   (name, hints) =>
     new Promise((resolve, reject) =>
-      dns.lookup(name, { all: true, hints }, (error, found) =>
-        error ? reject(error) : resolve(found.map(({ address }) => address)),
-      ),
+      dns.lookup(name, { all: true, hints }, (error, found: dns.LookupAddress[] | string) => {
+        if (error) reject(error)
+        // A replacement may ignore `all`.
+        else resolve(typeof found === 'string' ? [found] : found.map(({ address }) => address))
+      }),
     ),
 )
 

@@ -54,9 +54,9 @@ export class SendWindow {
     this.#target = target
   }
 
-  /** The bytes that may be sent before half of the window is used. While there are some, the link is no bottleneck. */
-  get spareBytes(): number {
-    return this.room - this.#bytes / 2
+  /** What the link carries in the target time. */
+  get bytes(): number {
+    return this.#bytes
   }
 
   /** Returns a mark if the arrival of this message must be reported. */

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Holding } from '../../src/wire/exchange/fast-writes.ts'
-import { ServerFrameWriter } from '../../src/wire/exchange/frames.ts'
-import { FakeCluster, type FakeNode, isPing, Outcome } from './support.ts'
+import { isPing, ServerFrameWriter } from '../../src/wire/exchange/frames.ts'
+import { FakeCluster, type FakeNode, Outcome } from './support.ts'
 
 const HOLDING: Holding = { term: 1, configuration: 0, rights: 0, quorum: 0 }
 
@@ -55,7 +55,7 @@ describe("a client's fast write", () => {
     n1.respond([write!.id, store.run(write!)])
     const { connects, openStreams } = n1
     await clock.advance(10_000)
-    assert.deepEqual([isPing(ping!), n1.connects, n1.openStreams], [true, connects, openStreams])
+    assert.deepEqual([isPing(ping!.body), n1.connects, n1.openStreams], [true, connects, openStreams])
   })
 
   it('is not completed by copies from an expired session', async () => {

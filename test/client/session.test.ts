@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { isPing } from '../../src/wire/exchange/frames.ts'
 import { ClientSession } from '../../src/client/dispatch/session.ts'
 import { OutcomeUnknownError } from '../../src/common/errors.ts'
 import { SkewedClock } from '../support/manual-clock.ts'
-import { error, FakeCluster, isPing, Outcome, result, warmCluster } from './support.ts'
+import { error, FakeCluster, Outcome, result, warmCluster } from './support.ts'
 
 describe('ClientSession', () => {
   it('numbers writes from 1', () => {
@@ -68,7 +69,7 @@ describe("a client's session", () => {
     n1.frames.length = 0
     n1.handler = () => undefined
     const puts = Array.from({ length: 3000 }, (_, index) => new Outcome(client.put(`k${index}`, '')))
-    const writes = () => n1.requests.filter((request) => !isPing(request)).map(({ id }) => id)
+    const writes = () => n1.requests.filter(({ body }) => !isPing(body)).map(({ id }) => id)
     await clock.advance(20)
     assert.equal(writes().length, 2048)
     // Responses to writes other than the first do not make room.

@@ -101,7 +101,7 @@ describe('a call during a slow lookup', () => {
       await lab.clock.advance(timeoutMs)
       assert.equal((call.error as { code?: string }).code, code)
       assert.match(call.error!.message, SLOW)
-      assert.deepEqual(lab.dns.started, ['a'])
+      assert.deepEqual(lab.dns.started, ['a', 'a'])
     })
 
   it('can extend its timeout until the lookup ends', async () => {

@@ -96,7 +96,35 @@ describe('a request for a name', () => {
     assert.deepEqual(request.problem, { message: 'the DNS lookup of a is slow', isPending: true })
     await lab.clock.advance(1000)
     assert.deepEqual([first.events, events], [['250 delayed'], ['0 delayed', '1000 resolved new']])
-    assert.deepEqual(lab.dns.started, ['a'])
+    assert.deepEqual(lab.dns.started, ['a', 'a'])
+  })
+
+  for (const earlier of [[], [OLD], [[10, 'ENOTFOUND']]] as Response[][])
+    it(`overtakes a lookup whose packet was lost, after ${JSON.stringify(earlier)}`, async () => {
+      const lab = new Lab()
+      for (const each of earlier) await lab.prepare('a', each)
+      lab.dns.responses.set('a', [5000, 'old'])
+      const { events } = lab.request('a')
+      lab.dns.responses.set('a', NEW)
+      await lab.clock.advance(5000)
+      assert.equal(events.at(-1), '410 resolved new')
+      const next = lab.request('a')
+      await lab.clock.advance(100)
+      assert.deepEqual(next.events, ['10 resolved new'])
+    })
+
+  it('repeats a lookup only once, and not while another runs', async () => {
+    for (const names of [['a'], ['a', 'b']]) {
+      const lab = new Lab()
+      for (let i = 0; i < 9; i++) {
+        for (const name of names) {
+          lab.dns.responses.set(name, [5000, 'new'])
+          lab.request(name)
+        }
+        await lab.clock.advance(500)
+      }
+      assert.deepEqual(lab.dns.started, ['a', names.at(-1)])
+    }
   })
 
   it('still blames a slow first lookup for a timeout that ends with it', async () => {
@@ -157,8 +185,7 @@ describe('the table of lookups', () => {
   it('forgets the oldest result when it is full', () => {
     const table = new LookupTable()
     for (const name of [0, 1, 0, ...Array.from({ length: MAX_NAMES - 1 }, (_, i) => i + 2)]) {
-      table.start(String(name), 0)
-      table.finish(String(name), ['address'], 0)
+      table.finish(table.start(String(name), 0)!, ['address'], 0)
     }
     const states = ['0', '1', '2'].map((name) => table.stateOf(name, 0).name)
     assert.deepEqual(states, ['resolved', 'unknown', 'resolved'])

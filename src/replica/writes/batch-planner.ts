@@ -39,12 +39,6 @@ const MAX_BATCH_WAIT_MS = 25
  */
 const MIN_BUSY_SHARE = 0.4
 
-/**
- * A batch is limited to the room on the links, because the next one can follow as soon as there is more. If a write to
- * the log takes this many milliseconds, it cannot, and the links would be idle for much of the time.
- */
-const SLOW_WRITE_MS = WINDOW_MS / 4
-
 /** Why writes wait for the next batch, in the order in which `decide` checks. */
 export const WAIT_REASONS = Object.freeze([
   'weight',
@@ -69,8 +63,8 @@ export interface Wait {
 export interface LeaderState {
   /** The bytes of new entries that a majority could be sent now. */
   readonly sendableBytes: number
-  /** How many of those bytes the links could carry without becoming the bottleneck. */
-  readonly spareBytes: number
+  /** See `Leader.windowSize`. */
+  windowSize(size: 'bytes' | 'room'): number
   isTransferring: boolean
   /** True while the log is being written, so that another batch could only wait for the next write. */
   readonly isWritingLog: boolean
@@ -161,8 +155,11 @@ export class BatchPlanner {
   split(queued: readonly PendingWrite[], queuedBytes: number, leader: LeaderState): Split | undefined {
     let maxBytes =
       queued.length > SHARED_BATCH_WRITES ? this.#batchBytes(queued, queuedBytes) : MAX_BATCH_BYTES
-    if (queuedBytes > MIN_WINDOW_BYTES && leader.logWriteMs < SLOW_WRITE_MS)
-      maxBytes = Math.min(maxBytes, Math.max(leader.sendableBytes, MIN_WINDOW_BYTES))
+    if (queuedBytes > MIN_WINDOW_BYTES) {
+      // A batch must keep the links busy while the next one is written.
+      const linkBytes = Math.max(leader.sendableBytes, carriedIn(leader.logWriteMs, leader))
+      maxBytes = Math.min(maxBytes, Math.max(linkBytes, MIN_WINDOW_BYTES))
+    }
     if (this.#trialBatches > 0) this.#trialBatches--
     const split = queuedBytes <= maxBytes ? undefined : fairBatch(queued, maxBytes)
     this.#backlogged = split === undefined ? NO_SOURCES : new Set(split.rest.map(sourceOf))
@@ -174,7 +171,11 @@ export class BatchPlanner {
    * is told so sends more without waiting for its responses.
    */
   waitsOnlyForDisks(queued: readonly PendingWrite[], queuedBytes: number, leader: LeaderState): boolean {
-    if (leader.logWriteMs < SLOW_WRITE_MS && queuedBytes > leader.spareBytes) return false
+    const windowBytes = leader.windowSize('bytes')
+    const inTransit = windowBytes === Infinity ? 0 : windowBytes - leader.windowSize('room')
+    // On average, a write waits for half of the log write in progress, and then for its own.
+    const diskMs = 1.5 * leader.logWriteMs
+    if (inTransit + queuedBytes > carriedIn(Math.max(diskMs, WINDOW_MS / 2), leader)) return false
     return queuedBytes - (queued.at(-1)?.data.length ?? 0) < MAX_BATCH_BYTES
   }
 
@@ -195,6 +196,11 @@ export class BatchPlanner {
     else if (this.#trialBatches === 0) return MAX_BATCH_BYTES
     return Math.min(MAX_BATCH_BYTES, queuedBytes * Math.max(SHARED_BATCH_WRITES / length, 1 / 32))
   }
+}
+
+/** The bytes that the links to a majority carry in this many milliseconds. */
+function carriedIn(milliseconds: number, leader: LeaderState): number {
+  return (leader.windowSize('bytes') * Math.max(1, milliseconds)) / WINDOW_MS
 }
 
 function waitFor(reason: WaitReason, ms: number): 'propose' | Wait {

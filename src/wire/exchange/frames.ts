@@ -165,6 +165,11 @@ export function clientFrameParts(requests: readonly ClientRequest[]): Uint8Array
   return writer.parts()
 }
 
+/** An empty copy of a fast write. A node returns it immediately. */
+export function isPing(body: ClientRequestBody): boolean {
+  return body.type === 'hold' && body.command.length === 0
+}
+
 /**
  * Decodes a client frame. Commands and keys are views of `frame`. Commands are not decoded.
  *

@@ -57,7 +57,7 @@ function assertStaysResponsive(outcome: Outcome, conditions: Conditions): void {
   assert.ok(outcome.bytesPerSecond > 0.7 * capacityOf(conditions), report)
   const { syncMs = 1, roundTripMs = 0 } = conditions
   assert.ok(outcome.readMs < MAX_QUEUE_MS + roundTripMs, report)
-  assert.ok(outcome.smallWriteMs < MAX_QUEUE_MS + 2 * roundTripMs + 5 * syncMs, report)
+  assert.ok(outcome.smallWriteMs < MAX_QUEUE_MS + 2 * roundTripMs + 4 * syncMs, report)
 }
 
 for (const [name, timeouts] of Object.entries(TIMEOUTS)) {
@@ -78,7 +78,7 @@ for (const [name, timeouts] of Object.entries(TIMEOUTS)) {
   })
 
   describe(`with ${name} timeouts, writes that fill a link`, () => {
-    for (const disk of [{ syncMs: 1 }, { syncMs: 800 }])
+    for (const disk of [{ syncMs: 1 }, { syncMs: 300 }, { syncMs: 800 }])
       for (const link of [{ megabits: 10 }, { megabits: 20 }, { clientMegabits: 10 }])
         for (const roundTripMs of [0, 300])
           for (const valueBytes of [30_000, 750_000]) {

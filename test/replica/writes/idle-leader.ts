@@ -1,8 +1,9 @@
+import { MIN_WINDOW_BYTES } from '../../../src/raft/send-window.ts'
 import type { LeaderState } from '../../../src/replica/writes/batch-planner.ts'
 
 export const IDLE: LeaderState = {
   sendableBytes: Infinity,
-  spareBytes: Infinity,
+  windowSize: () => MIN_WINDOW_BYTES,
   isTransferring: false,
   isWritingLog: false,
   logWriteMs: 0,

@@ -15,6 +15,7 @@ import {
   encodeClientFrame,
   encodeClientHello,
   encodeServerHello,
+  isPing,
 } from '../../../wire/exchange/frames.ts'
 import { WireError } from '../../../wire/encoding/protobuf.ts'
 import { exchangeMethod } from '../../../wire/services.ts'
@@ -85,7 +86,7 @@ export class LeaderRelay implements MessageListener {
   /** The leader executes these requests, but the client is charged here. */
   #count(bytes: Uint8Array, account: ClientAccount): void {
     const count = (slice: Uint8Array): void => {
-      const { requests } = decodeClientFrame(slice)
+      const requests = decodeClientFrame(slice).requests.filter(({ body }) => !isPing(body))
       account.requests += requests.length
       this.#host.router.observer.relayed(requests, account)
     }

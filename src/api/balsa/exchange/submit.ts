@@ -1,6 +1,6 @@
 import type { Caller } from '../../../rpc/message-stream.ts'
 import { decodeCommand } from '../../../wire/log/command.ts'
-import type { ClientRequest } from '../../../wire/exchange/frames.ts'
+import { type ClientRequest, isPing } from '../../../wire/exchange/frames.ts'
 import { WireError } from '../../../wire/encoding/protobuf.ts'
 import type { Command } from '../../../wire/types.ts'
 import { KV_METHODS, methodOfRead, methodOfWrite } from '../../../requests/kv-methods.ts'
@@ -16,7 +16,7 @@ export function submit(
   responder: FrameResponder,
 ): void {
   const { router } = host
-  if (body.type === 'hold' && body.command.length === 0) return responder.pinged(id)
+  if (isPing(body)) return responder.pinged(id)
   switch (body.type) {
     case 'command':
     case 'hold': {
