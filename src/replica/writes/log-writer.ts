@@ -39,7 +39,8 @@ export class LogWriter {
   /** The write that a `whenWritten` call is waiting for. */
   #awaited: { readonly id: number; readonly settle: (error?: Error) => void } | undefined
 
-  /** @param fastWrites the writes that this node holds for the leader, which are persisted together with the log */
+  /** @param fastWrites the writes that this node holds for the leader, which are persisted together with the log */ #previousMs = 0
+
   constructor(
     log: LogStore,
     stopwatch: Stopwatch,
@@ -65,9 +66,9 @@ export class LogWriter {
     return this.#inFlightWrites + this.#writes.length === 0 ? this.#stopwatch.runningMs : 0
   }
 
-  /** The duration of the last write. */
-  get lastMs(): number {
-    return this.#stopwatch.lastMs
+  /** The shorter of the last two writes, because one that starts a new segment takes several syncs. */
+  get usualMs(): number {
+    return Math.min(this.#previousMs, this.#stopwatch.lastMs)
   }
 
   /** Resolves when the write in progress has finished, successfully or not. */
@@ -130,6 +131,7 @@ export class LogWriter {
   async #write(writes: readonly Write[], held: HeldChanges | undefined, isReset: boolean): Promise<void> {
     try {
       await this.#log.append(writes, held)
+      this.#previousMs = this.#stopwatch.lastMs
       this.#stopwatch.stop()
       if (!isReset) this.#fastWrites.written()
       const deferred = this.#inFlightMessages!
