@@ -18,7 +18,7 @@ describe("a client's fast write", () => {
   async function ready(): Promise<{ cluster: FakeCluster; put: (value?: Buffer) => Outcome<unknown> }> {
     const cluster = new FakeCluster()
     const client = cluster.client({ timeoutMs: 60_000 })
-    const put = (value = Buffer.from('v')) => new Outcome(client.put('k', value, { fast: true }))
+    const put = (value: Buffer = Buffer.from('v')) => new Outcome(client.put('k', value, { fast: true }))
     put()
     await cluster.clock.advance(20)
     cluster.n1.handler = () => undefined

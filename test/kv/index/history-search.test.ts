@@ -17,7 +17,7 @@ function historyOf(revisions: number, cellAt: (revision: number) => number, firs
   const index = { cells } as unknown as KeyIndex
   return {
     search: (cell: number, revision: number) => new HistorySearch({ index, undoLog }, cell, revision),
-    expected(cell: number, revision: number) {
+    expected: (cell: number, revision: number) => {
       while (revision > 0 && cellAt(revision) !== cell) revision--
       return revision
     },
