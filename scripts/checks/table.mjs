@@ -152,6 +152,7 @@ export const CHECKS = [
   check('client', 'balancers', 'the same behind a load balancer', campaign('impairments --via tcp,nginx,haproxy --parallel 2'), { needs: ['go', 'nginx', 'haproxy', 'strace'], timeoutMinutes: 50 }),
 
   check('load', 'slow-load', 'long operations and errors that stall a node', slowTests('slow-load')),
+  check('load', 'aging', 'costs that grow with the age of a cluster', campaign('aging')),
   check('load', 'node-versions', 'workarounds that a version of Node.js breaks', campaign('node-versions'), { usesOwnNode: true }),
   check('load', 'fuzz-decoders', 'the same for every message type', 'BALSA_BAD_INPUTS=500 npm test -- test/wire/bad-input --timeout 600'),
   check('load', 'overload-rate-limits', 'the same with rate limits', campaign('overload --rate-limit --no-latency-check'), { needs: ['h2load'] }),

@@ -95,7 +95,9 @@ describe('reads at a revision', () => {
 
   it('proceed in batches across changes and checkpoints, and fail if a compaction overtakes them', async () => {
     const replica = await Replica.create({}, { rowChanges: 1, cacheBytes: 0 })
-    for (let i = 0; i < 20; i++) replica.put(i % 20 === 0 ? 'a' : 'b', `${i}`)
+    for (let i = 0; i < 19; i++) replica.put(i === 0 ? 'a' : 'b', `${i}`)
+    // The search is long only if it is far from both ends.
+    for (let i = 0; i < 33_000; i++) replica.put('c', '')
     for (let i = 0; i < 5000; i++) replica.put('ab'[i % 2]!, 'newer')
     replica.checkpoint()
     const one = replica.machine.readAt([bytes('b'), bytes('a')], 20, 1000)

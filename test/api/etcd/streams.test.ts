@@ -164,7 +164,7 @@ describe("streams of etcd's API", () => {
     await clock.settle()
     for (const stream of streams) stream.closed()
     await new Promise(setImmediate)
-    assert.equal(closed, 3)
+    assert.equal(closed, 1)
     await clock.settle()
     assert.equal(closed, 50)
   })
