@@ -3,6 +3,7 @@ import { DialedConnection } from '../src/rpc/dialed-connection.ts'
 import type { Api, Cluster } from './clusters/cluster.ts'
 import { requireNone } from './failed-run.ts'
 import { usageOf } from './processes.ts'
+import { slowestPutDuring } from './put-probe.ts'
 import { percentileOf } from './statistics.ts'
 import { put, WATCH_CLIENTS, type WatchListener } from './watch-clients.ts'
 
@@ -49,7 +50,6 @@ const BURST_IN_FLIGHT = 64
 /** Waiting ends after this long without progress, in milliseconds. */
 const STALL_MS = 10_000
 const CLOSING_MS = 1000
-const UNWATCHED_KEY = Buffer.from('unwatched')
 
 /**
  * Puts at the leader, and watches on a follower if there is one.
@@ -74,12 +74,15 @@ export async function measureWatchOf(
     value.writeUInt32BE(number)
     return put(writer, system.kv.put.path, keyOf(watchers.groupOfPut(number)), value)
   }
-  const probe = (): Promise<void> => put(writer, system.kv.put.path, UNWATCHED_KEY, UNWATCHED_KEY)
+  const slowestPut = (work: () => Promise<void>): Promise<number> =>
+    slowestPutDuring(leader.address, system.kv.put.path, work)
 
-  await probe()
   report(`opening ${watches} watches on ${load.connections} connections`)
-  const [empty, openedFrom] = [usage(), performance.now()]
-  const slowestPutWhileOpening = await slowestDuring(watchers.open(report), probe)
+  let [empty, openedFrom] = [usage(), 0]
+  const slowestPutWhileOpening = await slowestPut(() => {
+    ;[empty, openedFrom] = [usage(), performance.now()]
+    return watchers.open(report)
+  })
   const [opened, startedAt] = [usage(), performance.now()]
   report(`opened in ${Math.round(startedAt - openedFrom)} ms, with ${opened.cpuMs - empty.cpuMs} ms of CPU`)
 
@@ -108,8 +111,10 @@ export async function measureWatchOf(
   requireNone(watchers.unexpected, `events of ${system.name} arrived again, or at the wrong watch`)
 
   report('closing all connections')
-  watchers[Symbol.dispose]()
-  const slowestPutWhileClosing = await slowestDuring(sleep(CLOSING_MS), probe)
+  const slowestPutWhileClosing = await slowestPut(() => {
+    watchers[Symbol.dispose]()
+    return sleep(CLOSING_MS)
+  })
 
   const latencies = watchers.arrivals
     .subarray(firstMeasured * matches, firstOfBurst * matches)
@@ -222,21 +227,6 @@ class Watchers implements WatchListener, Disposable {
       if (last >= target || performance.now() - changedAt > STALL_MS) return
     }
   }
-}
-
-/** Repeats `probe` until `work` settles. Returns its longest duration. */
-async function slowestDuring(work: Promise<void>, probe: () => Promise<void>): Promise<number> {
-  const state = { isDone: false, slowest: 0 }
-  const repeat = async (): Promise<void> => {
-    while (!state.isDone) {
-      const sentAt = performance.now()
-      await probe()
-      state.slowest = Math.max(state.slowest, performance.now() - sentAt)
-      await sleep(10)
-    }
-  }
-  await Promise.all([work.finally(() => (state.isDone = true)), repeat()])
-  return state.slowest
 }
 
 function prefixOf(group: number): Buffer {

@@ -14,6 +14,7 @@ export const BENCHMARKS = {
   conditions: ['bench/conditions/main.ts', 'regions, packet loss, slow disks and many clients, beside etcd'],
   links: ['bench/links/main.ts', 'bulk transfers on loopback and over a round trip of 30 ms'],
   watches: ['bench/watches.ts', 'event latency with 100,000 watches'],
+  restart: ['bench/restart.ts', 'the start of a node after many single writes'],
   profile: ['bench/profile/main.ts', 'CPU profile of the leader under load'],
   echo: ['bench/echo/main.ts', 'cost of an empty gRPC call'],
   'keys-page': ['bench/keys-page.ts', "load time of the console's Keys page with a million keys"],
