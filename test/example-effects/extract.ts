@@ -59,6 +59,9 @@ const NOT_RUN = new Map([
   ['docs/client-reference.md: Embedding a node', 'it starts its own node'],
   ["docs/equivalents.md: client.lock('report', () => 'done')", 'its task does nothing'],
   ["docs/leases-and-locks.md: client.lock('a', ({ signal }) => …, { ttlMs: 5000 })", 'its task is left out'],
+  ...['Timeouts and outages', 'Sessions', 'Rate limits', 'Idempotency keys', 'Paging'].map(
+    (heading) => [`docs/web-service.md: ${heading}`, 'it is an excerpt from examples/service'] as const,
+  ),
   ['examples/service/queue.ts', 'it runs as part of service.ts'],
   ['examples/go/job/main.go', 'the check `languages` runs it'],
   ['examples/grpc-js/job.mjs', 'the check `languages` runs it'],
