@@ -65,6 +65,7 @@ export function hostOf(
     store: deps.store as Store,
     wallClock: new ClockWitness(clock),
     isLagging: deps.isLagging ?? false,
+    waitsOnlyForDisks: false,
     isStale: false,
     staleness: 'current' as const,
     isStopping: deps.isStopping ?? false,
