@@ -72,6 +72,7 @@ const SLOWEST_TESTS = {
     ...['test/requests/long-operations', 'test/server/unexpected-errors', 'test/replica/speed/day'],
     ...[
       'test/replica/speed/own-traffic',
+      'test/replica/flow/disks-and-links',
       'test/rpc/stack-faults',
       'test/client/bursts',
       'test/conformance/transport.slow',

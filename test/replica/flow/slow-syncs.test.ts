@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { LoadedCluster } from './loaded-cluster.ts'
 
-// The whole table is in disks-and-links.slow.test.ts.
+// The whole table is in table.ts.
 describe('syncs of 800 ms', () => {
   for (const slow of ['one follower', 'all'] as const)
     it(`at ${slow} do not hold up 1 MB/s`, () =>

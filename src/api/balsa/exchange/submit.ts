@@ -16,10 +16,10 @@ export function submit(
   responder: FrameResponder,
 ): void {
   const { router } = host
-  if (isPing(body)) return responder.pinged(id)
   switch (body.type) {
     case 'command':
     case 'hold': {
+      if (body.type === 'hold' && isPing(body)) return responder.pinged(id)
       let command: Command
       try {
         command = decodeCommand(body.command)
