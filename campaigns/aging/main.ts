@@ -167,6 +167,11 @@ async function measure(): Promise<Cost[][]> {
     await growTo(age, cluster, life, meter)
     console.log(`measuring at ${await cluster.revision()} revisions`)
     await cluster.waitForArchive()
+    // The follower that has caught up still writes its state, which would count for the first calls.
+    await waitUntilIdle(
+      cluster.nodes.map(({ pid }) => pid),
+      60_000,
+    )
     await measureCalls(cluster, meter, oldest)
     await measureProcedures(cluster, life, meter)
     ages.push([...meter.costs, await memoryAfterCompaction(cluster)])
