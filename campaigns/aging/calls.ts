@@ -61,7 +61,8 @@ export type Page = { [Name in keyof Api]: readonly [Name, RequestOf<Name>, Growt
 /** The first requests of the console's pages. The hot key has changed at `oldest`. */
 export function pagesAt(oldest: number, newest: number): Page[] {
   return [
-    ['cluster', {}, 'constant'],
+    // Without a limit, it returns more activity the longer the node has been up, for its first minutes.
+    ['cluster', { sinceMs: 1000 }, 'constant'],
     ['raft', {}, 'constant'],
     ['listKeys', { prefix: '', from: '' }, 'constant'],
     ['searchKeys', { prefix: '', from: '', part: 'beat' }, 'constant'],
