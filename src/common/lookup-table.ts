@@ -59,7 +59,7 @@ export class LookupTable {
       : state
   }
 
-  /** How long the name's lookup has been in flight, in milliseconds; 0 if there is none. */
+  /** The elapsed time of the name's lookup in flight, in milliseconds; 0 if there is none. */
   elapsedMs(name: string, now: number): number {
     return now - (this.#inFlight.get(name)?.startedAt ?? now)
   }

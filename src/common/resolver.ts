@@ -40,7 +40,7 @@ export interface LookupRequest {
 }
 
 export interface ResolveOptions {
-  /** How long a lookup may take before `delayed` is called. Default: 250. */
+  /** The delay before `delayed` is called, in milliseconds. Default: 250. */
   readonly headStartMs?: number
   /** Flags for `dns.lookup`. Lookups with different flags share nothing but the limit on slow ones. */
   readonly flags?: number | undefined

@@ -6,7 +6,7 @@ import { isSecureUrl, type Issuer } from '../wire/access/issuers.ts'
 
 const TIMEOUT_MS = 4000
 
-/** How many timeouts may pass while the host's first lookup is in flight. One silent name server costs five seconds. */
+/** The maximum number of timeouts during the host's first lookup. One silent name server costs five seconds. */
 const MAX_LOOKUP_TIMEOUTS = 3
 
 const MAX_DOCUMENT_BYTES = 1024 * 1024

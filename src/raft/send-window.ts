@@ -54,7 +54,7 @@ export class SendWindow {
     this.#target = target
   }
 
-  /** What the link carries in the target time. */
+  /** The number of bytes that the link carries in the target time. */
   get bytes(): number {
     return this.#bytes
   }

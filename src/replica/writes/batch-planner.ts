@@ -68,7 +68,7 @@ export interface LeaderState {
   isTransferring: boolean
   /** True while the log is being written, so that another batch could only wait for the next write. */
   readonly isWritingLog: boolean
-  /** How long a write to the log takes at present. */
+  /** The recent duration of a write to the log. */
   readonly logWriteMs: number
   /** True if committed entries have not been applied yet. */
   readonly hasUnapplied: boolean

@@ -23,7 +23,7 @@ const DELETED = -1
 export class PackedRows implements Rows {
   readonly #chunks: Buffer[] = []
   readonly #fields: number[] = []
-  /** Where the fields of each key's version start, in the order of the keys. */
+  /** The offset in `#fields` of each key's version, in key order. */
   #versions: number[] = []
   #sharedChunk = -1
   #sharedBytes = CHUNK_BYTES
