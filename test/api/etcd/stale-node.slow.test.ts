@@ -39,9 +39,13 @@ class Pair implements AsyncDisposable {
     pair.#control(t)
     pair.#peers = await peersOf(2)
     ;[pair.leader, pair.follower] = await Promise.all([pair.startNode('n1'), pair.startNode('n2')])
-    await allFeatures([pair.leader, pair.follower])
     pair.client = new BalsaClient({ endpoints: [pair.leader.clientAddress], timeoutMs: 20_000 })
-    await pair.client.changeMembers([{ action: 'learner', id: 'n2' }], { force: true })
+    try {
+      await pair.#demoteFollower()
+    } catch (error) {
+      await pair[Symbol.asyncDispose]()
+      throw error
+    }
     return pair
   }
 
@@ -51,7 +55,6 @@ class Pair implements AsyncDisposable {
 
   startNode(id: string): Promise<LiveNode> {
     const member = { id, dir: join(this.#dir, id), peers: this.#peers, clusterName: 'balsa' }
-    // The long timeout makes n1 the leader.
     return launchMember(member, {
       electionMs: id === 'n1' ? '300' : '1000',
       leaderPriority: id === 'n1' ? '1' : '0',
@@ -65,6 +68,13 @@ class Pair implements AsyncDisposable {
 
   async put(value: string): Promise<number> {
     return (await this.client.put('key', value)).revision
+  }
+
+  async #demoteFollower(): Promise<void> {
+    await allFeatures([this.leader, this.follower])
+    // If n2 wins the first election, it hands over to n1, and a change of members in between would be refused.
+    await until('n1 to lead', async () => (await this.client.members().catch(() => []))[0]?.leader)
+    await this.client.changeMembers([{ action: 'learner', id: 'n2' }], { force: true })
   }
 
   #control(t: TestContext): void {
