@@ -4,6 +4,9 @@ export const SLOW_LOOKUP_MS = 1000
 /** A late result stays current for twice as long as its lookup took, up to this many milliseconds. */
 const MAX_LATE_MS = 10_000
 
+/** Node runs this many lookups at a time, and queues the others. */
+const SLOTS = 2
+
 /** Beyond this number, the names whose last lookup is oldest are forgotten. */
 export const MAX_NAMES = 1024
 
@@ -47,8 +50,8 @@ export class LookupTable {
   readonly #states = new Map<string, NameState>()
   /** The lookups whose results are awaited. */
   readonly #inFlight = new Map<string, Lookup>()
-  /** Also counts repetitions, and the lookups that they have overtaken. */
-  #running = 0
+  /** In Node's order, each with the time at which it got a slot. Includes repetitions, and what they have overtaken. */
+  readonly #running = new Map<Lookup, number>()
   /** The name in flight that was slow to fail last time. */
   #retried: string | undefined
 
@@ -73,28 +76,35 @@ export class LookupTable {
     }
     const lookup = { name, startedAt: now }
     this.#inFlight.set(name, lookup)
-    this.#running++
+    this.#running.set(lookup, now)
     return lookup
   }
 
   /**
    * Like `start`, for a lookup that is taking long. A lost packet delays it by seconds, but not the next one. It is
-   * repeated only if the name was not slow before, and the other slot is free.
+   * repeated only if the name was not slow before, and if there is no other name, which could need the second slot.
    */
   repeat(name: string, now: number): Lookup | undefined {
     const [original, state] = [this.#inFlight.get(name), this.stateOf(name, now)]
-    if (original === undefined || this.#running > 1 || state.name === 'late' || isSlowToFail(state))
-      return undefined
-    this.#running++
-    return { name, startedAt: now, original }
+    const isAlone = this.#running.size === 1 && this.#states.size === Number(this.#states.has(name))
+    if (original === undefined || !isAlone || state.name === 'late' || isSlowToFail(state)) return undefined
+    const lookup = { name, startedAt: now, original }
+    this.#running.set(lookup, now)
+    return lookup
   }
 
-  /** Returns the name's new state, or undefined if another lookup has overtaken this one. */
+  /** Returns the name's new state, or undefined if a repetition or its original decides instead. */
   finish(lookup: Lookup, result: readonly string[] | Error, now: number): NameState | undefined {
     const { name, startedAt, original = lookup } = lookup
-    this.#running--
+    // A name is not slow to fail just because it has waited for a slot.
+    const elapsedMs = now - (isAddresses(result) ? startedAt : this.#running.get(lookup)!)
+    this.#running.delete(lookup)
+    const others = [...this.#running.keys()]
+    if (others.length >= SLOTS) this.#running.set(others[SLOTS - 1]!, now)
     if (this.#inFlight.get(name) !== original) return undefined
-    const state = stateAfter(this.stateOf(name, now), result, now - startedAt, now)
+    const state = stateAfter(this.stateOf(name, now), result, elapsedMs, now)
+    if (state.name === 'failing' && others.some((other) => (other.original ?? other) === original))
+      return undefined
     this.#inFlight.delete(name)
     if (this.hasTurn(name)) this.#retried = undefined
     this.#states.delete(name)

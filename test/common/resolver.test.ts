@@ -127,6 +127,42 @@ describe('a request for a name', () => {
     }
   })
 
+  it('does not repeat a lookup if another name could need the slot', async () => {
+    const lab = new Lab()
+    await lab.prepare('healthy', OLD)
+    lab.dns.responses.set('dead', [10_000, 'EAI_AGAIN'])
+    lab.request('dead')
+    await lab.clock.advance(600)
+    const { events } = lab.request('healthy')
+    await lab.clock.advance(100)
+    assert.deepEqual(events, ['10 resolved old'])
+  })
+
+  for (const [original, repetition, expected] of [
+    [[700, 'new'], [10, 'EAI_AGAIN'], '700 resolved new'],
+    [[1000, 'EAI_AGAIN'], [900, 'new'], '1300 resolved new'],
+    [[700, 'EAI_AGAIN'], [10, 'EAI_AGAIN'], '700 failed'],
+    [[700, 'old'], [10, 'ENOTFOUND'], '410 failed'],
+  ] as [Response, Response, string][])
+    it(`gets "${expected}" from ${original.join(' ')} and a repetition with ${repetition.join(' ')}`, async () => {
+      const lab = new Lab()
+      lab.dns.responses.set('a', original)
+      const { events } = lab.request('a')
+      lab.dns.responses.set('a', repetition)
+      await lab.clock.advance(5000)
+      assert.deepEqual(events, ['250 delayed', expected])
+    })
+
+  it('does not take a name for slow to fail if it has only waited for a slot', () => {
+    const table = new LookupTable()
+    const gone = Object.assign(new Error('gone'), { code: 'ENOTFOUND' })
+    const [a, b, pod] = ['a', 'b', 'pod'].map((name) => table.start(name, 0)!)
+    table.finish(a!, gone, 5000)
+    table.finish(pod!, gone, 5010)
+    table.finish(b!, gone, 5020)
+    assert.deepEqual(table.slowToFail(), ['a', 'b'])
+  })
+
   it('still blames a slow first lookup for a timeout that ends with it', async () => {
     const lab = new Lab()
     lab.dns.responses.set('a', [5000, 'new'])
