@@ -1,6 +1,7 @@
-import { MIN_WINDOW_BYTES, WINDOW_MS } from '../../raft/send-window.ts'
+import { MARK_BYTES, MIN_WINDOW_BYTES, WINDOW_MS } from '../../raft/send-window.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
 import type { Acknowledger } from './acknowledger.ts'
+import type { CommitWindow } from './commit-window.ts'
 
 /**
  * The maximum size of a batch in bytes, not counting the oldest write. A disk takes barely longer to write this much
@@ -23,8 +24,8 @@ const TRIAL_BATCHES = 8
 const TRIAL_INTERVAL_MS = 5000
 
 /**
- * No batch is added while this many bytes in the log are uncommitted. Log order is fixed, so a small write would have
- * to wait for all of them. This is enough to saturate a 300 Mbit/s link with a 100 ms round trip.
+ * No batch is added while this many bytes in the log are uncommitted, however large the `CommitWindow` is. This is enough
+ * to saturate a 300 Mbit/s link with a 100 ms round trip.
  */
 const MAX_UNCOMMITTED_BYTES = 4 * MAX_BATCH_BYTES
 
@@ -42,8 +43,8 @@ const MIN_BUSY_SHARE = 0.4
 /** Why writes wait for the next batch, in the order in which `decide` checks. */
 export const WAIT_REASONS = Object.freeze([
   'weight',
-  'uncommitted',
   'network',
+  'uncommitted',
   'transfer',
   'disk',
   'applier',
@@ -87,6 +88,7 @@ type Appended = Pick<Acknowledger, 'all' | 'bytes' | 'count'>
  */
 export class BatchPlanner {
   readonly #appended: Appended
+  readonly #window: Pick<CommitWindow, 'bytes'>
   #proposedAt = -Infinity
   /** The event loop's total busy time at the last batch, if that had several writes. */
   #busyMsAtBatch: number | undefined
@@ -97,13 +99,14 @@ export class BatchPlanner {
   /** The sources of the writes that did not fit in the last batch. */
   #backlogged: ReadonlySet<unknown> = NO_SOURCES
 
-  constructor(appended: Appended) {
+  constructor(appended: Appended, window: Pick<CommitWindow, 'bytes'>) {
+    this.#window = window
     this.#appended = appended
   }
 
   /** False while the log has too much that is uncommitted. */
   get hasRoom(): boolean {
-    return this.#appended.bytes < MAX_UNCOMMITTED_BYTES
+    return this.#appended.bytes < Math.min(this.#window.bytes, MAX_UNCOMMITTED_BYTES)
   }
 
   /**
@@ -113,9 +116,9 @@ export class BatchPlanner {
    */
   decide(now: number, queued: readonly PendingWrite[], leader: LeaderState): 'propose' | Wait {
     if (queued.length === 0) return { reason: 'weight' }
-    if (!this.hasRoom) return { reason: 'uncommitted' }
     // On a narrow link, writes should wait in the queue, where a small one can overtake large ones.
     if (this.#appended.bytes >= MIN_WINDOW_BYTES && leader.sendableBytes <= 0) return { reason: 'network' }
+    if (!this.hasRoom) return { reason: 'uncommitted' }
     if (leader.isTransferring) return { reason: 'transfer' }
     if (leader.isWritingLog) return { reason: 'disk' }
     if (leader.isApplierBehind) this.#startTrial(now, queued)
@@ -160,6 +163,9 @@ export class BatchPlanner {
       const linkBytes = Math.max(leader.sendableBytes, carriedIn(leader.logWriteMs, leader))
       maxBytes = Math.min(maxBytes, Math.max(linkBytes, MIN_WINDOW_BYTES))
     }
+    // However full the window is, small writes may join the oldest.
+    const roomBytes = this.#window.bytes - this.#appended.bytes - queued[0]!.data.length
+    maxBytes = Math.min(maxBytes, Math.max(roomBytes, MARK_BYTES))
     if (this.#trialBatches > 0) this.#trialBatches--
     const split = queuedBytes <= maxBytes ? undefined : fairBatch(queued, maxBytes)
     this.#backlogged = split === undefined ? NO_SOURCES : new Set(split.rest.map(sourceOf))
@@ -176,7 +182,7 @@ export class BatchPlanner {
     // On average, a write waits for half of the log write in progress, and then for its own.
     const diskMs = 1.5 * leader.logWriteMs
     if (inTransit + queuedBytes > carriedIn(Math.max(diskMs, WINDOW_MS / 2), leader)) return false
-    return queuedBytes - (queued.at(-1)?.data.length ?? 0) < MAX_BATCH_BYTES
+    return queuedBytes - (queued.at(-1)?.data.length ?? 0) < Math.min(this.#window.bytes, MAX_BATCH_BYTES)
   }
 
   /** True if the last batch left a backlog, and none of it came from this write's client. */

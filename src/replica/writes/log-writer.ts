@@ -36,11 +36,12 @@ export class LogWriter {
   /** The newest term passed to `add`, or 0 if there was none. */
   #term: Term = 0
   #last = Promise.resolve()
+  /** The duration of the write before the last one. */
+  #previousMs = 0
   /** The write that a `whenWritten` call is waiting for. */
   #awaited: { readonly id: number; readonly settle: (error?: Error) => void } | undefined
 
-  /** @param fastWrites the writes that this node holds for the leader, which are persisted together with the log */ #previousMs = 0
-
+  /** @param fastWrites the writes that this node holds for the leader, which are persisted together with the log */
   constructor(
     log: LogStore,
     stopwatch: Stopwatch,

@@ -5,6 +5,7 @@ import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
 import { Acknowledger } from './acknowledger.ts'
 import { BatchPlanner, type LeaderState, type Wait, WAIT_REASONS, type WaitReason } from './batch-planner.ts'
+import { CommitWindow } from './commit-window.ts'
 import type { Stamper } from './stamper.ts'
 import { WeightGate } from './weight-gate.ts'
 
@@ -32,7 +33,8 @@ export class Proposals {
   readonly #stamper: Stamper | undefined
   readonly #gate = new WeightGate()
   readonly #appended = new Acknowledger((write) => this.#gate.release(write))
-  readonly #planner = new BatchPlanner(this.#appended)
+  readonly #window = new CommitWindow()
+  readonly #planner = new BatchPlanner(this.#appended, this.#window)
   #queued: PendingWrite[] = []
   /** The writes returned by `next`, until `placed` is called. */
   #batch: PendingWrite[] = []
@@ -128,15 +130,22 @@ export class Proposals {
   }
 
   /** Call when the writes returned by `next` have been appended to the log, starting at index `first`. Returns them. */
-  placed(first: LogIndex): readonly PendingWrite[] {
+  placed(first: LogIndex, now: number): readonly PendingWrite[] {
     const batch = this.#batch
     this.#batch = []
-    this.#queuedBytes -= this.#appended.add(batch, first)
+    const bytes = this.#appended.add(batch, first)
+    this.#queuedBytes -= bytes
+    this.#window.appended(bytes, this.#appended.bytes, batch[0]?.data.length ?? 0, now)
     return batch
   }
 
   applied(entry: LogEntry, result: ApplyResult): void {
     this.#appended.applied(entry, result)
+  }
+
+  /** Call after each series of `applied` calls. */
+  advanced(now: number): void {
+    this.#window.committed(this.#appended.bytes, now)
   }
 
   /** Fails all writes because this node is stopping. Queued writes were not executed; those in the log still may be. */
@@ -150,6 +159,7 @@ export class Proposals {
    * node itself proposed as leader are dropped.
    */
   failInLog(outcomeUnknown: ErrorDetail): void {
+    this.#window.reset()
     this.#appended.failAll(outcomeUnknown)
     for (const write of this.#gate.takeAll()) this.#enqueue(write)
     const own = this.#queued.filter(({ session }) => session === OWN_SESSION)

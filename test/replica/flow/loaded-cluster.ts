@@ -22,7 +22,9 @@ const ignore = (): void => {}
 
 export interface Conditions {
   readonly syncMs?: number
-  /** Whose syncs take that long. Default: all */
+  /** The bytes that a disk writes per second. */
+  readonly diskRate?: number
+  /** Whose disks are that slow. Default: all */
   readonly slow?: 'one follower' | 'both followers' | 'all'
   /** The uplink of each node. */
   readonly megabits?: number
@@ -74,6 +76,7 @@ export class LoadedCluster {
 
   set({
     syncMs = 1,
+    diskRate = Infinity,
     slow = 'all',
     megabits = Infinity,
     clientMegabits = Infinity,
@@ -81,8 +84,9 @@ export class LoadedCluster {
   }: Conditions): void {
     const followers = IDS.filter((id) => id !== this.#leader)
     const slowIds = { 'one follower': followers.slice(0, 1), 'both followers': followers, all: IDS }[slow]
-    for (const [id, { behavior }] of this.#disks) {
+    for (const [id, { behavior, queue }] of this.#disks) {
       behavior.addedSyncMs = slowIds.includes(id) ? syncMs - 1 : 0
+      queue.bytesPerMs = slowIds.includes(id) ? diskRate / 1000 : Infinity
       Object.assign(this.#network.uplink(id), { bytesPerMs: megabits * 125, maxWaitMs: ROUTER_QUEUE_MS })
       for (const other of [...IDS, 'writer', 'reader'])
         this.#network.link(id, other).addedMs = this.#network.link(other, id).addedMs = roundTripMs / 2

@@ -15,6 +15,7 @@ const MAX_QUEUE_MS = 2500
 
 function describeConditions({
   syncMs = 1,
+  diskRate,
   slow,
   megabits,
   clientMegabits,
@@ -22,7 +23,8 @@ function describeConditions({
 }: Conditions): string {
   const link = (rate = Infinity): string => (rate === Infinity ? 'unlimited' : `${rate} Mbit/s`)
   const links = clientMegabits === undefined ? link(megabits) : `${link(clientMegabits)} at the client`
-  return `syncs of ${syncMs} ms at ${slow ?? 'all'}, ${links}, ${roundTripMs} ms apart`
+  const disk = diskRate === undefined ? `syncs of ${syncMs} ms` : `disks of ${diskRate} bytes/s`
+  return `${disk} at ${slow ?? 'all'}, ${links}, ${roundTripMs} ms apart`
 }
 
 /** The bytes per second that all nodes can store: two followers share an uplink, and a leader syncs a MiB at a time. */
@@ -93,6 +95,34 @@ export function describeDisksAndLinks(name: string, timeouts: Partial<NodeConfig
                 assert.ok(cluster.bytesAtLeader < 7 * MIB, `${cluster.bytesAtLeader} bytes left the library`)
               }))
           }
+  })
+
+  describe(`with ${name} timeouts, writes that fill the disks`, () => {
+    for (const slow of ['both followers', 'all'] as const)
+      for (const valueBytes of [30_000, 250_000]) {
+        for (const diskRate of [400_000, 1_000_000])
+          it(`use them and let small ones pass, at ${valueBytes} bytes with ${describeConditions({ diskRate, slow })}`, () =>
+            // A scrub would take its share of the disks.
+            LoadedCluster.run({ ...timeouts, scrubBytesPerSecond: 0 }, (cluster) => {
+              cluster.set({})
+              cluster.set({ diskRate, slow })
+              cluster.writeGreedily(12 * MIB, valueBytes)
+              const outcome = cluster.observe(20_000)
+              assert.ok(outcome.bytesPerSecond > 0.85 * diskRate, JSON.stringify(outcome))
+              assert.ok(outcome.smallWriteMs < (2 * MIB * 1000) / diskRate + 500, JSON.stringify(outcome))
+            }))
+        // Such a sync, or two, is as long as the queue that fast disks may have.
+        for (const syncMs of [250, 500])
+          it(`use them, at ${valueBytes} bytes soon after a change to ${describeConditions({ syncMs, slow })}`, () =>
+            LoadedCluster.run(timeouts, (cluster) => {
+              cluster.set({})
+              cluster.set({ syncMs, slow })
+              cluster.writeGreedily(12 * MIB, valueBytes)
+              cluster.observe(3000)
+              const { bytesPerSecond } = cluster.observe(3000)
+              assert.ok(bytesPerSecond > 0.8 * capacityOf({ syncMs, slow }), `${bytesPerSecond} bytes/s`)
+            }))
+      }
   })
 
   describe(`with ${name} timeouts, after a change`, () => {

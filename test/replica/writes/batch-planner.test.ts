@@ -38,7 +38,7 @@ function prepare({ before, after = writes(1) }: Row): Proposals {
   const proposals = new Proposals({ maxWaitingProposals: Infinity, maxWaitingBytes: Infinity })
   for (const write of before) proposals.add(write)
   proposals.next(0, IDLE)
-  proposals.placed(1)
+  proposals.placed(1, 0)
   for (const write of after) proposals.add(write)
   return proposals
 }

@@ -12,7 +12,7 @@ it('a leader releases applied writes although later ones are always pending', as
     const data = new Uint8Array(1000)
     proposals.add({ kind: EntryKind.Command, data })
     proposals.next(0, IDLE)
-    proposals.placed(i + 1)
+    proposals.placed(i + 1, 0)
     if (i > 0) proposals.applied({ index: i } as LogEntry, {} as ApplyResult)
     return new WeakRef(data)
   })
