@@ -127,15 +127,25 @@ describe('a request for a name', () => {
     }
   })
 
-  it('does not repeat a lookup if another name could need the slot', async () => {
+  it('does not repeat the lookup of a name that has addresses, if another could need the slot', async () => {
     const lab = new Lab()
-    await lab.prepare('healthy', OLD)
+    for (const name of ['healthy', 'dead']) await lab.prepare(name, OLD)
     lab.dns.responses.set('dead', [10_000, 'EAI_AGAIN'])
     lab.request('dead')
     await lab.clock.advance(600)
     const { events } = lab.request('healthy')
     await lab.clock.advance(100)
     assert.deepEqual(events, ['10 resolved old'])
+  })
+
+  it('repeats the first lookup of a name, even beside others', async () => {
+    const lab = new Lab()
+    await lab.prepare('other', OLD)
+    lab.dns.responses.set('a', [5000, 'old'])
+    const { events } = lab.request('a')
+    lab.dns.responses.set('a', NEW)
+    await lab.clock.advance(500)
+    assert.equal(events.at(-1), '410 resolved new')
   })
 
   for (const [original, repetition, expected] of [

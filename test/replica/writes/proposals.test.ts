@@ -36,17 +36,8 @@ function call(name: string, ended: string[], bytes = 10, session?: number): Pend
 /** Assigns log indexes, starting at `first`, to the proposals that are next. Returns how many. */
 function place(waiting: Proposals, first: number): number {
   const { length } = waiting.next(0, IDLE)
-  waiting.placed(first, 0)
+  waiting.placed(first)
   return length
-}
-
-/** Opens the commit window, by applying a large write without delay. */
-function withFastDisks(waiting: Proposals): Proposals {
-  waiting.add(call('first', [], MiB))
-  place(waiting, 1)
-  waiting.applied(entry(1), DONE)
-  waiting.advanced(0)
-  return waiting
 }
 
 function entry(index: number): LogEntry {
@@ -142,7 +133,7 @@ describe('proposals', () => {
   })
 
   it('wait while the log has enough in flight to delay a small proposal', () => {
-    const waiting = withFastDisks(proposals(100, 64 * MiB))
+    const waiting = proposals(100, 64 * MiB)
     for (let i = 0; i < 8; i++) waiting.add(call('large', [], MiB, i))
     let last = 0
     while (waiting.due) last += place(waiting, last + 1)
@@ -175,14 +166,14 @@ describe('proposals', () => {
     }
     flood()
     assert.equal(waiting.next(0, IDLE).length, 500)
-    waiting.placed(1, 0)
+    waiting.placed(1)
     flood()
     assert.equal(waiting.decide(0, LEADER), 'propose')
     const occasional = call('', [], 100, 2)
     waiting.add(occasional)
     const batch = waiting.next(0, IDLE)
     assert.ok(batch.includes(occasional) && batch.length < 100, `${batch.length} writes`)
-    waiting.placed(501, 0)
+    waiting.placed(501)
     assert.deepEqual(waiting.decide(0, LEADER), { reason: 'fairness', ms: 25 })
     assert.ok(waiting.next(0, IDLE).length < 100)
   })
@@ -196,7 +187,7 @@ describe('proposals', () => {
         for (let i = 0; i < 200; i++) waiting.add(call('', [], 100, 1 + (i % clients)))
         waiting.decide(now, { ...LEADER, isApplierBehind: count === 0 })
         const { length } = waiting.next(0, IDLE)
-        waiting.placed(index, 0)
+        waiting.placed(index)
         index += length
         if (length >= 200) return count
       }
@@ -207,7 +198,7 @@ describe('proposals', () => {
   })
 
   it('still admit other connections when one has filled the queue, and propose their writes first', () => {
-    const waiting = withFastDisks(proposals(1000, 16 * MiB))
+    const waiting = proposals(1000, 16 * MiB)
     const from = (connection: number, bytes: number): PendingWrite => {
       const write = call('', [], bytes)
       return { ...write, request: { ...write.request!, connection } }
