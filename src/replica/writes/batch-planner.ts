@@ -24,12 +24,6 @@ const TRIAL_BATCHES = 8
 const TRIAL_INTERVAL_MS = 5000
 
 /**
- * No batch is added while this many bytes in the log are uncommitted, however large the `CommitWindow` is. This is enough
- * to saturate a 300 Mbit/s link with a 100 ms round trip.
- */
-const MAX_UNCOMMITTED_BYTES = 4 * MAX_BATCH_BYTES
-
-/**
  * The maximum time a batch waits for the previous one, in milliseconds. Distant nodes need several batches in flight.
  */
 const MAX_BATCH_WAIT_MS = 25
@@ -81,6 +75,7 @@ export interface LeaderState {
 
 const NO_SOURCES: ReadonlySet<unknown> = new Set()
 
+type Window = Pick<CommitWindow, 'maxBytes' | 'provenBytes' | 'roomAfter'>
 type Appended = Pick<Acknowledger, 'all' | 'bytes' | 'count'>
 
 /**
@@ -88,7 +83,7 @@ type Appended = Pick<Acknowledger, 'all' | 'bytes' | 'count'>
  */
 export class BatchPlanner {
   readonly #appended: Appended
-  readonly #window: Pick<CommitWindow, 'bytes'>
+  readonly #window: Window
   #proposedAt = -Infinity
   /** The event loop's total busy time at the last batch, if that had several writes. */
   #busyMsAtBatch: number | undefined
@@ -99,14 +94,14 @@ export class BatchPlanner {
   /** The sources of the writes that did not fit in the last batch. */
   #backlogged: ReadonlySet<unknown> = NO_SOURCES
 
-  constructor(appended: Appended, window: Pick<CommitWindow, 'bytes'>) {
+  constructor(appended: Appended, window: Window) {
     this.#window = window
     this.#appended = appended
   }
 
   /** False while the log has too much that is uncommitted. */
   get hasRoom(): boolean {
-    return this.#appended.bytes < Math.min(this.#window.bytes, MAX_UNCOMMITTED_BYTES)
+    return this.#appended.bytes < this.#window.maxBytes
   }
 
   /**
@@ -163,9 +158,7 @@ export class BatchPlanner {
       const linkBytes = Math.max(leader.sendableBytes, carriedIn(leader.logWriteMs, leader))
       maxBytes = Math.min(maxBytes, Math.max(linkBytes, MIN_WINDOW_BYTES))
     }
-    // However full the window is, small writes may join the oldest.
-    const roomBytes = this.#window.bytes - this.#appended.bytes - queued[0]!.data.length
-    maxBytes = Math.min(maxBytes, Math.max(roomBytes, MARK_BYTES))
+    maxBytes = Math.min(maxBytes, this.#window.roomAfter(this.#appended.bytes + queued[0]!.data.length))
     if (this.#trialBatches > 0) this.#trialBatches--
     const split = queuedBytes <= maxBytes ? undefined : fairBatch(queued, maxBytes)
     this.#backlogged = split === undefined ? NO_SOURCES : new Set(split.rest.map(sourceOf))
@@ -177,12 +170,15 @@ export class BatchPlanner {
    * is told so sends more without waiting for its responses.
    */
   waitsOnlyForDisks(queued: readonly PendingWrite[], queuedBytes: number, leader: LeaderState): boolean {
+    // With a slow disk of its own, the leader keeps writes in its queue, where small ones can overtake them.
+    const isOwnDiskSlow = leader.logWriteMs > WINDOW_MS / 5
+    if (!isOwnDiskSlow && this.#appended.bytes + queuedBytes >= this.#window.provenBytes) return false
     const windowBytes = leader.windowSize('bytes')
     const inTransit = windowBytes === Infinity ? 0 : windowBytes - leader.windowSize('room')
     // On average, a write waits for half of the log write in progress, and then for its own.
     const diskMs = 1.5 * leader.logWriteMs
     if (inTransit + queuedBytes > carriedIn(Math.max(diskMs, WINDOW_MS / 2), leader)) return false
-    return queuedBytes - (queued.at(-1)?.data.length ?? 0) < Math.min(this.#window.bytes, MAX_BATCH_BYTES)
+    return queuedBytes - (queued.at(-1)?.data.length ?? 0) < MAX_BATCH_BYTES
   }
 
   /** True if the last batch left a backlog, and none of it came from this write's client. */
@@ -207,6 +203,13 @@ export class BatchPlanner {
 /** The bytes that the links to a majority carry in this many milliseconds. */
 function carriedIn(milliseconds: number, leader: LeaderState): number {
   return (leader.windowSize('bytes') * Math.max(1, milliseconds)) / WINDOW_MS
+}
+
+/** The time in which those links carry this many bytes, or 0 unless they are known to be narrow. */
+export function linkMsOf(bytes: number, leader: LeaderState): number {
+  const windowBytes = bytes <= MARK_BYTES ? 0 : leader.windowSize('bytes')
+  const isNarrow = windowBytes > MIN_WINDOW_BYTES && windowBytes < 2 * MAX_BATCH_BYTES
+  return isNarrow ? (bytes * WINDOW_MS) / windowBytes : 0
 }
 
 function waitFor(reason: WaitReason, ms: number): 'propose' | Wait {

@@ -4,7 +4,14 @@ import type { AccessChange } from '../../wire/access/access-control.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
 import { Acknowledger } from './acknowledger.ts'
-import { BatchPlanner, type LeaderState, type Wait, WAIT_REASONS, type WaitReason } from './batch-planner.ts'
+import {
+  BatchPlanner,
+  type LeaderState,
+  linkMsOf,
+  type Wait,
+  WAIT_REASONS,
+  type WaitReason,
+} from './batch-planner.ts'
 import { CommitWindow } from './commit-window.ts'
 import type { Stamper } from './stamper.ts'
 import { WeightGate } from './weight-gate.ts'
@@ -135,7 +142,7 @@ export class Proposals {
     this.#batch = []
     const bytes = this.#appended.add(batch, first)
     this.#queuedBytes -= bytes
-    this.#window.appended(bytes, this.#appended.bytes, batch[0]?.data.length ?? 0, now)
+    this.#window.appended(bytes, batch[0]?.data.length ?? 0, this.#appended.bytes - bytes, now)
     return batch
   }
 
@@ -144,8 +151,8 @@ export class Proposals {
   }
 
   /** Call after each series of `applied` calls. */
-  advanced(now: number): void {
-    this.#window.committed(this.#appended.bytes, now)
+  advanced(now: number, leader: LeaderState): void {
+    this.#window.committed(this.#appended.bytes, now, (bytes) => linkMsOf(bytes, leader))
   }
 
   /** Fails all writes because this node is stopping. Queued writes were not executed; those in the log still may be. */

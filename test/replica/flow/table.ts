@@ -13,6 +13,9 @@ const DISKS: readonly Conditions[] = [
 /** The queue that a lock with the default TTL survives, by the manual. */
 const MAX_QUEUE_MS = 2500
 
+/** The library's. */
+const DEFAULT_TIMEOUT_MS = 5000
+
 function describeConditions({
   syncMs = 1,
   diskRate,
@@ -99,7 +102,7 @@ export function describeDisksAndLinks(name: string, timeouts: Partial<NodeConfig
 
   describe(`with ${name} timeouts, writes that fill the disks`, () => {
     for (const slow of ['both followers', 'all'] as const)
-      for (const valueBytes of [30_000, 250_000]) {
+      for (const valueBytes of [30_000, 120_000, 250_000]) {
         for (const diskRate of [400_000, 1_000_000])
           it(`use them and let small ones pass, at ${valueBytes} bytes with ${describeConditions({ diskRate, slow })}`, () =>
             // A scrub would take its share of the disks.
@@ -109,7 +112,12 @@ export function describeDisksAndLinks(name: string, timeouts: Partial<NodeConfig
               cluster.writeGreedily(12 * MIB, valueBytes)
               const outcome = cluster.observe(20_000)
               assert.ok(outcome.bytesPerSecond > 0.85 * diskRate, JSON.stringify(outcome))
-              assert.ok(outcome.smallWriteMs < (2 * MIB * 1000) / diskRate + 500, JSON.stringify(outcome))
+              // A leader writes up to a MiB and one value at a time, so a small write can wait for two such batches.
+              const ownDiskMs = slow === 'all' ? (2 * (MIB + valueBytes) * 1000) / diskRate : 0
+              assert.ok(
+                outcome.smallWriteMs < Math.max(DEFAULT_TIMEOUT_MS, ownDiskMs),
+                JSON.stringify(outcome),
+              )
             }))
         // Such a sync, or two, is as long as the queue that fast disks may have.
         for (const syncMs of [250, 500])
@@ -124,6 +132,14 @@ export function describeDisksAndLinks(name: string, timeouts: Partial<NodeConfig
             }))
       }
   })
+
+  it(`with ${name} timeouts, a large write on an idle, distant cluster delays no small one`, () =>
+    LoadedCluster.run(timeouts, (cluster) => {
+      cluster.set({ roundTripMs: 150 })
+      const before = cluster.observe(3000)
+      cluster.writeSteadily(400_000, 750_000)
+      assert.ok(cluster.observe(20_000).smallWriteMs < before.smallWriteMs + 30)
+    }))
 
   describe(`with ${name} timeouts, after a change`, () => {
     const CHANGES: readonly (readonly [Conditions, Conditions])[] = [

@@ -16,10 +16,10 @@ function sizesWith(...disks: Disk[]): number[] {
   let now = 0
   for (const [i, disk] of disks.entries())
     while (now < (i + 1) * 30_000) {
-      const bytes = now === 0 ? 100 : Math.min(window.bytes, MAX_BYTES)
-      window.appended(bytes, bytes, Math.min(bytes, WRITE_BYTES), now)
+      const bytes = now === 0 ? 100 : Math.max(WRITE_BYTES, Math.min(window.provenBytes, window.maxBytes))
+      window.appended(bytes, Math.min(bytes, WRITE_BYTES), 0, now)
       now += disk(bytes)
-      window.committed(0, now)
+      window.committed(0, now, () => 0)
       if (now > disks.length * 30_000 - 15_000) sizes.push(bytes)
     }
   return sizes

@@ -36,7 +36,7 @@ function call(name: string, ended: string[], bytes = 10, session?: number): Pend
 /** Assigns log indexes, starting at `first`, to the proposals that are next. Returns how many. */
 function place(waiting: Proposals, first: number): number {
   const { length } = waiting.next(0, IDLE)
-  waiting.placed(first)
+  waiting.placed(first, 0)
   return length
 }
 
@@ -166,14 +166,14 @@ describe('proposals', () => {
     }
     flood()
     assert.equal(waiting.next(0, IDLE).length, 500)
-    waiting.placed(1)
+    waiting.placed(1, 0)
     flood()
     assert.equal(waiting.decide(0, LEADER), 'propose')
     const occasional = call('', [], 100, 2)
     waiting.add(occasional)
     const batch = waiting.next(0, IDLE)
     assert.ok(batch.includes(occasional) && batch.length < 100, `${batch.length} writes`)
-    waiting.placed(501)
+    waiting.placed(501, 0)
     assert.deepEqual(waiting.decide(0, LEADER), { reason: 'fairness', ms: 25 })
     assert.ok(waiting.next(0, IDLE).length < 100)
   })
@@ -187,7 +187,7 @@ describe('proposals', () => {
         for (let i = 0; i < 200; i++) waiting.add(call('', [], 100, 1 + (i % clients)))
         waiting.decide(now, { ...LEADER, isApplierBehind: count === 0 })
         const { length } = waiting.next(0, IDLE)
-        waiting.placed(index)
+        waiting.placed(index, 0)
         index += length
         if (length >= 200) return count
       }
