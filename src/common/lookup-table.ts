@@ -82,14 +82,12 @@ export class LookupTable {
 
   /**
    * Like `start`, for a lookup that is taking long. A lost packet delays it by seconds, but not the next one. It is
-   * repeated only if the name was not slow before, and the second slot is free. Another name could need that soon, so
-   * if there is one, a name that has addresses makes do with those.
+   * repeated only if the name was not slow before, and the second slot is free.
    */
   repeat(name: string, now: number): Lookup | undefined {
     const [original, state] = [this.#inFlight.get(name), this.stateOf(name, now)]
     if (original === undefined || this.#running.size > 1) return undefined
     if (state.name === 'late' || isSlowToFail(state)) return undefined
-    if (state.addresses.length > 0 && this.#states.size > 1) return undefined
     const lookup = { name, startedAt: now, original }
     this.#running.set(lookup, now)
     return lookup

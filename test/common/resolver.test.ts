@@ -127,20 +127,20 @@ describe('a request for a name', () => {
     }
   })
 
-  it('does not repeat the lookup of a name that has addresses, if another could need the slot', async () => {
+  it('gets its last address while a dead name and its repetition take both slots', async () => {
     const lab = new Lab()
     for (const name of ['healthy', 'dead']) await lab.prepare(name, OLD)
     lab.dns.responses.set('dead', [10_000, 'EAI_AGAIN'])
     lab.request('dead')
     await lab.clock.advance(600)
     const { events } = lab.request('healthy')
-    await lab.clock.advance(100)
-    assert.deepEqual(events, ['10 resolved old'])
+    await lab.clock.advance(250)
+    assert.deepEqual(events, ['250 delayed old'])
   })
 
-  it('repeats the first lookup of a name, even beside others', async () => {
+  it('finds a changed address after a lost packet, even beside other names', async () => {
     const lab = new Lab()
-    await lab.prepare('other', OLD)
+    for (const name of ['other', 'a']) await lab.prepare(name, OLD)
     lab.dns.responses.set('a', [5000, 'old'])
     const { events } = lab.request('a')
     lab.dns.responses.set('a', NEW)
