@@ -78,7 +78,9 @@ export class CommitWindow {
     const committedOffset = this.#appendedBytes - aheadBytes
     this.#appendedBytes += batchBytes
     const extraBytes = this.#state === 'open' ? MIN_WINDOW_BYTES : MARK_BYTES
-    const isMinimal = aheadBytes === 0 && batchBytes <= firstWriteBytes + extraBytes
+    // Draining must end whatever the batch holds. Its first write may be a stamp, for example.
+    const isMinimal =
+      aheadBytes === 0 && (this.#state === 'draining' || batchBytes <= firstWriteBytes + extraBytes)
     this.#batches.push({ endOffset: this.#appendedBytes, committedOffset, at: now, isMinimal })
   }
 

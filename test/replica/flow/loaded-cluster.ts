@@ -51,6 +51,8 @@ const NO_OUTCOME: Outcome = { bytesPerSecond: 0, writeMs: 0, readMs: 0, smallWri
 
 /** Three whole nodes and library clients in virtual time. One client writes a lot, and another one a little. Both keep reading. */
 export class LoadedCluster {
+  /** Whether the other client writes. Set it before the first conditions. */
+  hasSmallWrites = true
   readonly #events = new Events()
   readonly #network = new Network(this.#events, new Rng(1), 0.05, { delivered: ignore, lost: ignore })
   readonly #disks = new Map<string, SimulatedDisk>()
@@ -188,7 +190,7 @@ export class LoadedCluster {
     const other = this.#connect(new Process('reader', this.#events))
     this.#probe('readMs', () => this.#writer.get('key'))
     this.#probe('readMs', () => other.get('key'))
-    this.#probe('smallWriteMs', () => other.put('small', ''))
+    if (this.hasSmallWrites) this.#probe('smallWriteMs', () => other.put('small', ''))
     this.#events.after(0, () => void this.#write(1))
     this.#advance(5000)
   }

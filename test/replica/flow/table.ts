@@ -161,6 +161,21 @@ export function describeDisksAndLinks(name: string, timeouts: Partial<NodeConfig
           assertKeepsUp(cluster.observe(10_000), 800_000, after)
         }))
 
+    for (const slow of ['both followers', 'all'] as const)
+      for (const syncMs of [500, 1600])
+        for (const valueBytes of [30_000, 250_000])
+          it(`to ${describeConditions({ syncMs, slow })}, only writes of ${valueBytes} bytes still use the disks`, () =>
+            LoadedCluster.run(timeouts, (cluster) => {
+              cluster.hasSmallWrites = false
+              cluster.set({ megabits: 100 })
+              cluster.writeGreedily(8 * MIB, valueBytes)
+              cluster.observe(1000)
+              cluster.set({ syncMs, slow })
+              cluster.observe(10 * syncMs)
+              const { bytesPerSecond } = cluster.observe(10 * syncMs)
+              assert.ok(bytesPerSecond > 0.8 * capacityOf({ syncMs, slow }), `${bytesPerSecond} bytes/s`)
+            }))
+
     for (const before of [{ syncMs: 800 }, { syncMs: 1500, megabits: 100 }, { megabits: 30 }])
       for (const after of [{ megabits: 10 }, { clientMegabits: 10 }])
         it(`from ${describeConditions(before)} to ${describeConditions(after)}, the queue gets short again`, () =>
