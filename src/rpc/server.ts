@@ -1,6 +1,7 @@
 import type { ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js'
 import type { Server as HttpServer } from 'node:http'
 import { createServer, type AddressInfo, type Server as NetServer, type Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
 import { AcceptedStream } from './accepted-stream.ts'
 import { Backlog, NodeBacklog } from './backlog.ts'
 import {
@@ -42,6 +43,9 @@ import type { IncomingConnection, ServerStack } from './stack.ts'
 
 /** A dismissed client's requests are accepted for at most this long, in milliseconds. */
 const DISMISSAL_MS = 250
+
+/** This many streaming calls in one chunk of data are a burst. A client may well start with a watch and a lease. */
+const BURST_STREAMS = 3
 
 /** A stopping server polls for open calls, so that a running one need not count them. In milliseconds. */
 const IDLE_POLL_MS = 5
@@ -291,6 +295,8 @@ class ClientConnection implements AcceptedConnection {
   readonly #limits: ConnectionLimits
   #keepalive: Keepalive | undefined
   #isDismissed = false
+  /** The number of streaming calls in the last chunk of data. */
+  #newStreams = 0
 
   constructor(
     incoming: AcceptedSocket,
@@ -314,7 +320,7 @@ class ClientConnection implements AcceptedConnection {
       windowBytes,
       backlog: this.#backlog,
       limits: this.#limits,
-      reader: scheduler && ((socket, receive) => socketReader(scheduler, socket, receive, this.#account)),
+      reader: scheduler && ((socket, receive) => this.#reader(scheduler, socket, receive)),
       inTurn: scheduler && ((work) => scheduler.run(Priority.Background, this.#account ?? this, work)),
     }
     this.#connection =
@@ -323,6 +329,21 @@ class ClientConnection implements AcceptedConnection {
         maxMessageBytes,
         paths: [...unary.keys(), ...streams.keys()],
       }) ?? Connection.accept(incoming.socket, this, shared)
+  }
+
+  /** A client that opens many watches at a time is likely to go on, and a thousand may do so together. */
+  #reader(scheduler: Scheduler, socket: Duplex, receive: (bytes: Buffer) => void): (bytes: Buffer) => void {
+    const receiveChunk = (bytes: Buffer): void => {
+      this.#newStreams = 0
+      receive(bytes)
+    }
+    return socketReader(
+      scheduler,
+      socket,
+      receiveChunk,
+      this.#account,
+      () => this.#newStreams >= BURST_STREAMS,
+    )
   }
 
   start(first: Buffer): void {
@@ -506,6 +527,7 @@ class ClientConnection implements AcceptedConnection {
     const { remoteAddress, remotePort } = this.#incoming.socket
     // A node forwards streams for many clients. One that stops reading must not count against the others.
     const backlog = this.#options.forwarded === true ? new Backlog(this.#nodeBacklog) : this.#backlog
+    if (this.#options.forwarded !== true) this.#newStreams++
     stream.backlog = backlog
     stream.isOpenEnded = this.#options.isOpenEnded?.(path) ?? true
     const accepted = new AcceptedStream(stream, {

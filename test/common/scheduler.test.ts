@@ -118,6 +118,29 @@ describe('the scheduler', () => {
     assert.equal(socket.isPaused(), false)
   })
 
+  it("lets other sockets overtake those in a burst, and keeps each socket's order", async () => {
+    const clock = new ManualClock()
+    const scheduler = new Scheduler(clock)
+    const received: string[] = []
+    let isInBurst = true
+    const receive = (bytes: Buffer): void => {
+      clock.spend(0.5)
+      received.push(String(bytes))
+    }
+    const open = (burst: () => boolean) => socketReader(scheduler, new PassThrough(), receive, {}, burst)
+    const bulk = Array.from({ length: 100 }, () => open(() => isInBurst))
+    for (const [i, read] of bulk.entries()) read(Buffer.from(`first ${i}`))
+    open(() => false)(Buffer.from('put'))
+    isInBurst = false
+    bulk[99]!(Buffer.from('second 99'))
+    await clock.settle()
+    assert.ok(received.indexOf('put') < 10, `after ${received.indexOf('put')} others`)
+    assert.deepEqual(
+      received.filter((text) => text.endsWith('99')),
+      ['first 99', 'second 99'],
+    )
+  })
+
   it('passes on large chunks only once they are processed quickly', async () => {
     const clock = new ManualClock()
     let msPerKiB = 0
