@@ -3,7 +3,7 @@ import { FairQueue } from './fair-queue.ts'
 
 /** The kinds of work that share a turn of the event loop, least urgent first. */
 export const Priority = Object.freeze({
-  /** Long reads, watches that are catching up, the archive, and cleaning up after clients that are gone. */
+  /** Long reads, watches that are catching up, the archive, and clients that arrive or leave in bulk. */
   Background: 0,
   /** Writing JSON bodies. Thousands of connections may wait here, so they do not share a queue with other work. */
   Output: 1,

@@ -54,7 +54,8 @@ export function socketReader(
   return (bytes) => {
     // The preface, the settings and their acknowledgment come before or with the first request.
     const isUrgent = ++reads > 3
-    const priority = isInBurst() ? Priority.Background : Priority.Input
+    // A thousand new connections would otherwise delay an established one by a whole round of the queue.
+    const priority = !isUrgent || isInBurst() ? Priority.Background : Priority.Input
     for (let at = 0; at < bytes.length;) {
       const chunk = at === 0 && bytes.length <= chunkBytes ? bytes : bytes.subarray(at, at + chunkBytes)
       at += chunk.length

@@ -118,7 +118,7 @@ describe('the scheduler', () => {
     assert.equal(socket.isPaused(), false)
   })
 
-  it("lets other sockets overtake those in a burst, and keeps each socket's order", async () => {
+  it("lets other sockets overtake new ones and those in a burst, and keeps each socket's order", async () => {
     const clock = new ManualClock()
     const scheduler = new Scheduler(clock)
     const received: string[] = []
@@ -128,9 +128,13 @@ describe('the scheduler', () => {
       received.push(String(bytes))
     }
     const open = (burst: () => boolean) => socketReader(scheduler, new PassThrough(), receive, {}, burst)
-    const bulk = Array.from({ length: 100 }, () => open(() => isInBurst))
+    const [bulk, other] = [Array.from({ length: 100 }, () => open(() => isInBurst)), open(() => false)]
+    for (const read of [...bulk, other]) for (let i = 0; i < 3; i++) read(Buffer.from('handshake'))
+    await clock.settle()
+    received.length = 0
     for (const [i, read] of bulk.entries()) read(Buffer.from(`first ${i}`))
-    open(() => false)(Buffer.from('put'))
+    for (let i = 0; i < 100; i++) open(() => false)(Buffer.from('handshake'))
+    other(Buffer.from('put'))
     isInBurst = false
     bulk[99]!(Buffer.from('second 99'))
     await clock.settle()
