@@ -191,7 +191,7 @@ export class WatchStream implements IncomingListener {
     const { user } = await admission.admit(this.#stream, 'read', 0, () => !this.#isClosed)
     const last = uint(create.start_revision) - 1
     if (last > node.replica.machine.revision && !(await this.#mayConfirm(create, last))) return this.#move()
-    await scheduler.result(Priority.Background, connection, () => this.#create(create, user))
+    await scheduler.result(Priority.Input, connection, () => this.#create(create, user))
   }
 
   /**
