@@ -358,8 +358,11 @@ export function transportConformance(
       await lab.until('it has taken the place', () => again.heard.isConnected('n2'))
       await n1.stop()
       await connected(again, n2)
-      again.transport.send([heartbeat('n1', 'n2', 5)])
-      await lab.until('it has arrived', () => n2.heard.messages.length === 1)
+      // The old node may have taken the place back before it stopped. A message on the stream that it displaced is lost.
+      await lab.until('it has arrived', () => {
+        again.transport.send([heartbeat('n1', 'n2', 5)])
+        return n2.heard.messages.length > 0
+      })
       assert(n2.heard.events.some((event) => event === 'lost n1: n1 reconnected'))
     })
 
