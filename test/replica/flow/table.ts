@@ -64,7 +64,7 @@ function assertStaysResponsive(outcome: Outcome, conditions: Conditions): void {
   assert.ok(outcome.smallWriteMs < MAX_QUEUE_MS + 2 * roundTripMs + 4 * syncMs, report)
 }
 
-/** Defines the tests of every combination. */
+/** Defines the tests of every constant combination of syncs and links. */
 export function describeDisksAndLinks(name: string, timeouts: Partial<NodeConfig>): void {
   describe(`with ${name} timeouts, a load that the disks and links can carry`, () => {
     for (const disk of DISKS)
@@ -99,7 +99,10 @@ export function describeDisksAndLinks(name: string, timeouts: Partial<NodeConfig
               }))
           }
   })
+}
 
+/** Defines the tests of disks that are the bottleneck, and of changing conditions. */
+export function describeChanges(name: string, timeouts: Partial<NodeConfig>): void {
   describe(`with ${name} timeouts, writes that fill the disks`, () => {
     for (const slow of ['both followers', 'all'] as const)
       for (const valueBytes of [30_000, 120_000, 250_000]) {

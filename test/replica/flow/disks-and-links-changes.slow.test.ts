@@ -1,0 +1,3 @@
+import { describeChanges } from './table.ts'
+
+describeChanges('default', {})
