@@ -158,7 +158,8 @@ export class BatchPlanner {
       const linkBytes = Math.max(leader.sendableBytes, carriedIn(leader.logWriteMs, leader))
       maxBytes = Math.min(maxBytes, Math.max(linkBytes, MIN_WINDOW_BYTES))
     }
-    maxBytes = Math.min(maxBytes, this.#window.roomAfter(this.#appended.bytes + queued[0]!.data.length))
+    if (queuedBytes > MARK_BYTES)
+      maxBytes = Math.min(maxBytes, this.#window.roomAfter(this.#appended.bytes + queued[0]!.data.length))
     if (this.#trialBatches > 0) this.#trialBatches--
     const split = queuedBytes <= maxBytes ? undefined : fairBatch(queued, maxBytes)
     this.#backlogged = split === undefined ? NO_SOURCES : new Set(split.rest.map(sourceOf))

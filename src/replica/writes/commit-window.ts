@@ -18,6 +18,9 @@ const MAX_BASE_AGE = 8
 /** No disk writes fewer bytes per millisecond. A batch that seems to was held up by something other than its size. */
 const MIN_DISK_RATE = 100
 
+/** Until there is a queue, so little is not timed, which keeps the path of a small write short. */
+const UNTIMED_BYTES = 8 * 1024
+
 /** The time that a batch took to commit, and the bytes that were committed in that time. */
 interface Sample {
   readonly bytes: number
@@ -47,6 +50,10 @@ type State = 'open' | 'limited' | 'draining'
  * them. The difference shows in the delay above the base, which is the time to commit a minimal batch.
  */
 export class CommitWindow {
+  /** No batch is added while this many bytes are uncommitted. */
+  maxBytes = MAX_UNCOMMITTED_BYTES
+  /** True while `committed` must be called. */
+  isTiming = false
   #state: State = 'open'
   #estimate = MIN_WINDOW_BYTES
   #base: Sample = { bytes: 1, ms: 1 }
@@ -62,12 +69,6 @@ export class CommitWindow {
     return this.#estimate
   }
 
-  /** No batch is added while this many bytes are uncommitted. */
-  get maxBytes(): number {
-    if (this.#state === 'draining') return 1
-    return this.#state === 'open' ? MAX_UNCOMMITTED_BYTES : this.#estimate
-  }
-
   /** The most that may join a batch's first write. However full the window is, small writes may. */
   roomAfter(uncommittedBytes: number): number {
     return this.#state === 'open' ? Infinity : Math.max(this.maxBytes - uncommittedBytes, MARK_BYTES)
@@ -77,11 +78,13 @@ export class CommitWindow {
   appended(batchBytes: number, firstWriteBytes: number, aheadBytes: number, now: number): void {
     const committedOffset = this.#appendedBytes - aheadBytes
     this.#appendedBytes += batchBytes
+    if (this.#state === 'open' && aheadBytes + batchBytes <= UNTIMED_BYTES) return
     const extraBytes = this.#state === 'open' ? MIN_WINDOW_BYTES : MARK_BYTES
     // Draining must end whatever the batch holds. Its first write may be a stamp, for example.
     const isMinimal =
       aheadBytes === 0 && (this.#state === 'draining' || batchBytes <= firstWriteBytes + extraBytes)
     this.#batches.push({ endOffset: this.#appendedBytes, committedOffset, at: now, isMinimal })
+    this.isTiming = true
   }
 
   /** @param linkMs the time for which the links hold up this many bytes. Their own windows limit that */
@@ -90,6 +93,7 @@ export class CommitWindow {
     const oldest = this.#batches[0]
     if (oldest === undefined || oldest.endOffset > offset) return
     while (this.#batches.length > 0 && this.#batches[0]!.endOffset <= offset) this.#batches.shift()
+    this.isTiming = this.#batches.length > 0
     if (this.#state === 'draining' && !oldest.isMinimal) return
     const bytes = Math.max(1, offset - oldest.committedOffset)
     // The time is rounded up, because a clock may have coarse ticks.
@@ -103,6 +107,7 @@ export class CommitWindow {
   reset(): void {
     this.#batches = []
     this.#state = 'open'
+    this.maxBytes = MAX_UNCOMMITTED_BYTES
     this.#estimate = MIN_WINDOW_BYTES
   }
 
@@ -122,6 +127,7 @@ export class CommitWindow {
     if (sample.ms > 1.5 * targetMs || (hasQueue && isBaseOld)) this.#state = 'draining'
     else if (this.#estimate >= MAX_UNCOMMITTED_BYTES) this.#state = 'open'
     else if (hasQueue || this.#state === 'draining') this.#state = 'limited'
+    this.maxBytes = { open: MAX_UNCOMMITTED_BYTES, limited: this.#estimate, draining: 1 }[this.#state]
   }
 }
 

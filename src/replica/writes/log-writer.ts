@@ -118,7 +118,8 @@ export class LogWriter {
    * leader overwrote before it reached the disk. Dropping it is safe, since the network may lose any message.
    */
   startWrite(): void {
-    if (this.busy || (this.#writes.length === 0 && !this.#log.trimReady && !this.#fastWrites.due)) return
+    if (this.#inFlightMessages !== undefined) return
+    if (this.#writes.length === 0 && !this.#log.trimReady && !this.#fastWrites.due) return
     const reset = this.#writes.findIndex((write) => write.reset !== undefined)
     const writes = this.#writes.splice(0, reset === -1 ? this.#writes.length : Math.max(reset, 1))
     const deferred = this.#writes.length === 0 ? this.#deferred.splice(0) : []

@@ -152,7 +152,8 @@ export class Proposals {
 
   /** Call after each series of `applied` calls. */
   advanced(now: number, leader: LeaderState): void {
-    this.#window.committed(this.#appended.bytes, now, (bytes) => linkMsOf(bytes, leader))
+    if (this.#window.isTiming)
+      this.#window.committed(this.#appended.bytes, now, (bytes) => linkMsOf(bytes, leader))
   }
 
   /** Fails all writes because this node is stopping. Queued writes were not executed; those in the log still may be. */
