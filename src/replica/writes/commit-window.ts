@@ -18,8 +18,9 @@ const MAX_BASE_AGE = 8
 /** No disk writes fewer bytes per millisecond. A batch that seems to was held up by something other than its size. */
 const MIN_DISK_RATE = 100
 
-/** Until there is a queue, so little is not timed, which keeps the path of a small write short. */
-const UNTIMED_BYTES = 8 * 1024
+/** Until there is a queue, so little is timed only now and then, which keeps the path of a small write short. */
+const ROUTINE_BYTES = 8 * 1024
+const ROUTINE_INTERVAL_MS = 5000
 
 /** The time that a batch took to commit, and the bytes that were committed in that time. */
 interface Sample {
@@ -57,7 +58,7 @@ export class CommitWindow {
   #state: State = 'open'
   #estimate = MIN_WINDOW_BYTES
   #base: Sample = { bytes: 1, ms: 1 }
-  #baseCheckedAt = 0
+  #baseCheckedAt = -Infinity
   /** Oldest first. */
   #batches: TimedBatch[] = []
   #appendedBytes = 0
@@ -78,7 +79,8 @@ export class CommitWindow {
   appended(batchBytes: number, firstWriteBytes: number, aheadBytes: number, now: number): void {
     const committedOffset = this.#appendedBytes - aheadBytes
     this.#appendedBytes += batchBytes
-    if (this.#state === 'open' && aheadBytes + batchBytes <= UNTIMED_BYTES) return
+    const isRoutine = this.#state === 'open' && aheadBytes + batchBytes <= ROUTINE_BYTES
+    if (isRoutine && now - this.#baseCheckedAt < ROUTINE_INTERVAL_MS) return
     const extraBytes = this.#state === 'open' ? MIN_WINDOW_BYTES : MARK_BYTES
     // Draining must end whatever the batch holds. Its first write may be a stamp, for example.
     const isMinimal =
