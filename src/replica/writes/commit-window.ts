@@ -9,7 +9,7 @@ const MAX_UNCOMMITTED_BYTES = 4 * 1024 * 1024
 /** A batch may wait for a sync in progress, and then for its own. Neither gets shorter with fewer bytes. */
 const BASE_DELAYS = 2
 
-/** How much longer than that a batch may take, in milliseconds. */
+/** The queueing delay allowed on top of those, in milliseconds. */
 const QUEUE_MS = WINDOW_MS / 2
 
 /** While there is a queue, the base is measured again after this many target times. */
@@ -18,7 +18,7 @@ const MAX_BASE_AGE = 8
 /** No disk writes fewer bytes per millisecond. A batch that seems to was held up by something other than its size. */
 const MIN_DISK_RATE = 100
 
-/** Until there is a queue, so little is timed only now and then, which keeps the path of a small write short. */
+/** Without a queue, batches up to this size are timed only at this interval, to keep small writes cheap. */
 const ROUTINE_BYTES = 8 * 1024
 const ROUTINE_INTERVAL_MS = 5000
 
@@ -62,7 +62,7 @@ export class CommitWindow {
   /** Oldest first. */
   #batches: TimedBatch[] = []
   #appendedBytes = 0
-  /** What the last sample alone would allow. */
+  /** The estimate from the last sample alone. */
   #lastBytes = 0
 
   /** The bytes that are known to commit without a long queue. */
