@@ -1,7 +1,7 @@
 import { MARK_BYTES, MIN_WINDOW_BYTES, WINDOW_MS } from '../../raft/send-window.ts'
 import { OWN_SESSION, type PendingWrite } from '../pending.ts'
 import type { Acknowledger } from './acknowledger.ts'
-import type { CommitWindow } from './commit-window.ts'
+import { type CommitWindow, MAX_UNCOMMITTED_BYTES } from './commit-window.ts'
 
 /**
  * The maximum size of a batch in bytes, not counting the oldest write. A disk takes barely longer to write this much
@@ -34,11 +34,11 @@ const MAX_BATCH_WAIT_MS = 25
  */
 const MIN_BUSY_SHARE = 0.4
 
-/** Why writes wait for the next batch, in the order in which `decide` checks. */
+/** Why writes wait for the next batch, in the order in which `decide` first checks. */
 export const WAIT_REASONS = Object.freeze([
   'weight',
-  'network',
   'uncommitted',
+  'network',
   'transfer',
   'disk',
   'applier',
@@ -111,9 +111,11 @@ export class BatchPlanner {
    */
   decide(now: number, queued: readonly PendingWrite[], leader: LeaderState): 'propose' | Wait {
     if (queued.length === 0) return { reason: 'weight' }
+    const { bytes } = this.#appended
+    if (bytes >= MAX_UNCOMMITTED_BYTES) return { reason: 'uncommitted' }
     // On a narrow link, writes should wait in the queue, where a small one can overtake large ones.
-    if (this.#appended.bytes >= MIN_WINDOW_BYTES && leader.sendableBytes <= 0) return { reason: 'network' }
-    if (!this.hasRoom) return { reason: 'uncommitted' }
+    if (bytes >= MIN_WINDOW_BYTES && leader.sendableBytes <= 0) return { reason: 'network' }
+    if (bytes >= this.#window.maxBytes) return { reason: 'uncommitted' }
     if (leader.isTransferring) return { reason: 'transfer' }
     if (leader.isWritingLog) return { reason: 'disk' }
     if (leader.isApplierBehind) this.#startTrial(now, queued)

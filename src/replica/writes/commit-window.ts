@@ -4,7 +4,7 @@ import { MARK_BYTES, MIN_WINDOW_BYTES, WINDOW_MS } from '../../raft/send-window.
  * The most that may be uncommitted, however fast the disks are. This is enough to saturate a 300 Mbit/s link with a
  * 100 ms round trip.
  */
-const MAX_UNCOMMITTED_BYTES = 4 * 1024 * 1024
+export const MAX_UNCOMMITTED_BYTES = 4 * 1024 * 1024
 
 /** A batch may wait for a sync in progress, and then for its own. Neither gets shorter with fewer bytes. */
 const BASE_DELAYS = 2
