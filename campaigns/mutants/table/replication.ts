@@ -48,6 +48,19 @@ export const REPLICATION: readonly Mutant[] = [
     caughtBy: tests('replica/flow/slow-syncs'),
   },
   {
+    name: 'leader-queues-for-slow-disks',
+    mistake:
+      "The log fills with bytes that the followers' disks cannot take, and small writes time out behind them",
+    edits: [
+      {
+        file: 'src/replica/writes/commit-window.ts',
+        find: `limited: this.#estimate, draining: 1 }`,
+        replace: `limited: MAX_UNCOMMITTED_BYTES, draining: MAX_UNCOMMITTED_BYTES }`,
+      },
+    ],
+    caughtBy: tests('replica/flow/slow-syncs'),
+  },
+  {
     name: 'client-takes-disk-for-link',
     mistake: "Slow commits shrink the library's send window",
     edits: [

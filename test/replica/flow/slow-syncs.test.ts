@@ -13,3 +13,14 @@ describe('syncs of 800 ms', () => {
         assert.ok(writeMs < 3000 && lagMs < 2000, `a write took ${writeMs} ms, with a lag of ${lagMs} ms`)
       }))
 })
+
+describe("followers' disks of 400 KB/s", () => {
+  it('let small writes pass large ones within the default timeout', () =>
+    LoadedCluster.run({ scrubBytesPerSecond: 0 }, (cluster) => {
+      cluster.set({})
+      cluster.set({ diskRate: 400_000, slow: 'both followers' })
+      cluster.writeGreedily(12_000_000, 120_000)
+      const { smallWriteMs } = cluster.observe(20_000)
+      assert.ok(smallWriteMs < 5000, `a small write took ${smallWriteMs} ms`)
+    }))
+})
