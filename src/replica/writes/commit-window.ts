@@ -18,7 +18,7 @@ const MAX_BASE_AGE = 8
 /** No disk writes fewer bytes per millisecond. A batch that seems to was held up by something other than its size. */
 const MIN_DISK_RATE = 100
 
-/** Without a queue, batches up to this size are timed only at this interval, to keep small writes cheap. */
+/** Without a queue, batches up to this size are not timed while the base is this recent, to keep small writes cheap. */
 const ROUTINE_BYTES = 8 * 1024
 const ROUTINE_INTERVAL_MS = 5000
 
