@@ -18,6 +18,9 @@ import { Meter } from './meter.ts'
 /** A call or a page is too cheap to be measured alone. */
 const REPETITIONS = 20
 
+/** Each round measures all calls, so that a node's background work, such as a collection, cannot hit one of them twice. */
+const ROUNDS = 2
+
 /** The log's tail and the caches of closed segments fill up to their limits only at the second age. */
 const MEMORY_SLACK_MB = 16
 
@@ -61,7 +64,7 @@ async function growTo(age: number, cluster: BalsaCluster, life: Life, meter: Met
   await second.stop('SIGTERM')
   await work(life, age)
   await sleep(2 * TTL_MS)
-  await meter.nodes('a catch-up from the log', 'history', async () => {
+  await meter.procedure('a catch-up from the log', 'history', async () => {
     cluster.start(second)
     await hasRevision(cluster, second, await cluster.revision())
   })
@@ -81,18 +84,16 @@ async function measureCalls(cluster: BalsaCluster, meter: Meter, oldest: number)
   }
   const newest = await cluster.revision()
   for (const [name, call] of Object.entries(CALLS))
-    await meter.nodes(
+    await meter.call(
       `${name}, ${REPETITIONS} times`,
       'constant',
       repeat(() => call(cluster.client, oldest)),
-      2,
     )
   for (const page of pagesAt(oldest, newest))
-    await meter.nodes(
+    await meter.call(
       `console: ${page[0]}, ${REPETITIONS} times`,
       page[2],
       repeat(() => request(cluster, page)),
-      2,
     )
   const variables = { $OLDEST: () => oldest + 1, $RECENT: () => newest - 100, $OUT: newPath }
   for (const growth of ['constant', 'history'] as const)
@@ -120,19 +121,20 @@ async function measureProcedures(cluster: BalsaCluster, life: Life, meter: Meter
   const at = new Date().toISOString()
   await cluster.client.put(HOT_KEY, 'later')
   await cluster.waitForArchive()
-  await meter.command('a restore to a time', 'history', () =>
-    runBalsa(['restore', archive, '--at', at, '--dir', newPath(), '--nodes', '1']),
-  )
-  await meter.nodes('a new member', 'history', () => life.replace(third))
+  for (let round = 0; round < ROUNDS; round++)
+    await meter.command('a restore to a time', 'history', () =>
+      runBalsa(['restore', archive, '--at', at, '--dir', newPath(), '--nodes', '1']),
+    )
+  await meter.procedure('a new member', 'history', () => life.replace(third))
   await using standby = await start({ nodes: 1, basePort: 22_001, flags: ['--cluster-name', 'standby'] })
   const both = new Meter([...cluster.nodes, ...standby.nodes])
-  await both.nodes('a standby', 'history', async () => {
+  await both.procedure('a standby', 'history', async () => {
     await standby.run(['follow', cluster.endpoints.join()])
     await eventually(() => sleep(200).then(() => standby.client.get(HOT_KEY, { timeoutMs: 1000 })))
   })
   meter.costs.push(...both.costs)
   await first.stop('SIGTERM')
-  await meter.nodes('a start', 'history', async () => {
+  await meter.procedure('a start', 'history', async () => {
     cluster.start(first)
     await first.serving(600_000)
   })
@@ -172,7 +174,7 @@ async function measure(): Promise<Cost[][]> {
       cluster.nodes.map(({ pid }) => pid),
       60_000,
     )
-    await measureCalls(cluster, meter, oldest)
+    for (let round = 0; round < ROUNDS; round++) await measureCalls(cluster, meter, oldest)
     await measureProcedures(cluster, life, meter)
     ages.push([...meter.costs, await memoryAfterCompaction(cluster)])
   }

@@ -10,7 +10,10 @@ const PROCESS_SLACK_MS = 200
 /** The kernel counts the CPU time of ended processes in ticks of this many milliseconds. */
 const TICK_MS = 10
 
-/** Collects the CPU times of one age. The time on the clock would depend on what else the machine does. */
+/**
+ * Collects the CPU times of one age. The time on the clock would depend on what else the machine does. If something is
+ * measured again under the same name, the lower cost counts.
+ */
 export class Meter {
   readonly costs: Cost[] = []
   readonly #nodes: readonly NodeProcess[]
@@ -19,29 +22,36 @@ export class Meter {
     this.#nodes = nodes
   }
 
-  /** What the main threads of the nodes spend on some work. Those that start meanwhile count from their start. */
-  async nodes(name: string, growth: Growth, work: () => Promise<unknown>, attempts = 1): Promise<void> {
-    let value = Infinity
-    for (let i = 0; i < attempts; i++) {
-      const before = this.#mainThreadMs()
-      await work()
-      let sum = 0
-      for (const [pid, ms] of this.#mainThreadMs()) sum += ms - (before.get(pid) ?? 0)
-      value = Math.min(value, sum)
-    }
-    this.costs.push({ name, growth, value, slack: attempts === 1 ? PROCESS_SLACK_MS : NODE_SLACK_MS })
+  /** What the nodes spend on something that happens once. Those that start meanwhile count from their start. */
+  async procedure(name: string, growth: Growth, work: () => Promise<unknown>): Promise<void> {
+    this.#record({ name, growth, value: await this.#nodesMs(work), slack: PROCESS_SLACK_MS })
   }
 
-  /** What the nodes spend on a command, and what the command itself does. It runs twice, and the lower costs count. */
+  /** What the nodes spend on a call. */
+  async call(name: string, growth: Growth, work: () => Promise<unknown>): Promise<void> {
+    this.#record({ name, growth, value: await this.#nodesMs(work), slack: NODE_SLACK_MS })
+  }
+
+  /** What the nodes spend on a command, and what the command itself does. */
   async command(name: string, growth: Growth, run: () => Promise<unknown>): Promise<void> {
-    let value = Infinity
-    const timedRun = async (): Promise<void> => {
-      const before = endedChildrenMs()
-      await run()
-      value = Math.min(value, endedChildrenMs() - before)
-    }
-    await this.nodes(name, growth, timedRun, 2)
-    this.costs.push({ name: `${name}, in the command`, growth, value, slack: PROCESS_SLACK_MS })
+    const before = endedChildrenMs()
+    await this.call(name, growth, run)
+    const value = endedChildrenMs() - before
+    this.#record({ name: `${name}, in the command`, growth, value, slack: PROCESS_SLACK_MS })
+  }
+
+  #record(cost: Cost): void {
+    const at = this.costs.findIndex(({ name }) => name === cost.name)
+    if (at === -1) this.costs.push(cost)
+    else if (cost.value < this.costs[at]!.value) this.costs[at] = cost
+  }
+
+  async #nodesMs(work: () => Promise<unknown>): Promise<number> {
+    const before = this.#mainThreadMs()
+    await work()
+    let sum = 0
+    for (const [pid, ms] of this.#mainThreadMs()) sum += ms - (before.get(pid) ?? 0)
+    return sum
   }
 
   #mainThreadMs(): Map<number, number> {
