@@ -5,7 +5,10 @@ import { FairQueue } from './fair-queue.ts'
 export const Priority = Object.freeze({
   /** Long reads, watches that are catching up, the archive, and clients that arrive or leave in bulk. */
   Background: 0,
-  /** Writing JSON bodies. Thousands of connections may wait here, so they do not share a queue with other work. */
+  /**
+   * Writing JSON bodies, and confirming etcd's watches in bulk. Thousands of connections may wait here, so they do not
+   * share a queue with other work.
+   */
   Output: 1,
   /** Decoding what clients send. */
   Input: 2,
