@@ -58,6 +58,18 @@ export const REPLICATION: readonly Mutant[] = [
         replace: `limited: MAX_UNCOMMITTED_BYTES, draining: MAX_UNCOMMITTED_BYTES }`,
       },
     ],
+    caughtBy: tests('replica/writes/commit-window'),
+  },
+  {
+    name: 'client-queues-for-slow-disks',
+    mistake: "The leader invites more writes than the followers' disks can take",
+    edits: [
+      {
+        file: 'src/replica/writes/commit-window.ts',
+        find: `return this.#estimate\n`,
+        replace: `return MAX_UNCOMMITTED_BYTES\n`,
+      },
+    ],
     caughtBy: tests('replica/flow/slow-syncs'),
   },
   {
