@@ -27,16 +27,24 @@ export class Meter {
     this.#record({ name, growth, value: await this.#nodesMs(work), slack: PROCESS_SLACK_MS })
   }
 
-  /** What the nodes spend on a call. */
+  /** What the nodes spend on a call. A cheap one runs twice in a row, because cold code can double its cost. */
   async call(name: string, growth: Growth, work: () => Promise<unknown>): Promise<void> {
+    if (growth === 'constant') await this.#call(name, growth, work)
+    await this.#call(name, growth, work)
+  }
+
+  async #call(name: string, growth: Growth, work: () => Promise<unknown>): Promise<void> {
     this.#record({ name, growth, value: await this.#nodesMs(work), slack: NODE_SLACK_MS })
   }
 
   /** What the nodes spend on a command, and what the command itself does. */
   async command(name: string, growth: Growth, run: () => Promise<unknown>): Promise<void> {
-    const before = endedChildrenMs()
-    await this.call(name, growth, run)
-    const value = endedChildrenMs() - before
+    let value = Infinity
+    await this.call(name, growth, async () => {
+      const before = endedChildrenMs()
+      await run()
+      value = Math.min(value, endedChildrenMs() - before)
+    })
     this.#record({ name: `${name}, in the command`, growth, value, slack: PROCESS_SLACK_MS })
   }
 
