@@ -10,9 +10,6 @@ export const MAX_PERMITS_BYTES = 32
 /** The value of a reader's key. Clients that do not know it see a plain lock, and wait for it as for any holder. */
 export const SHARED_VALUE = 'balsa:shared'
 
-/** A reader's first read covers this many keys, because it has to see all that are ahead of it. */
-const FIRST_SHARED_SPAN = 1000
-
 export type LockMode = 'exclusive' | 'shared'
 
 /** The mode and the number of permits that a waiter requests. */
@@ -28,6 +25,8 @@ export interface QueueQuery {
   readonly maxCreateRevision: number
   /** The maximum number of keys; 0: all. */
   readonly limit: number
+  /** Allows a node to leave out the readers that were created before `maxCreateRevision`. */
+  readonly omitsReaders?: boolean | undefined
 }
 
 /** The keys that a query found, all at one revision. */
@@ -54,8 +53,8 @@ export async function findNeighbors<
   claim: Claim = { permits: 1 },
 ): Promise<{ own: Entry[]; ahead: Entry[]; revision: number }> {
   const count = claim.permits
-  const limit = claim.mode === 'shared' ? FIRST_SHARED_SPAN : FIRST_SPAN + count - 1
-  let query: QueueQuery = { minCreateRevision: 0, maxCreateRevision: token, limit }
+  const filter = { maxCreateRevision: token, ...(claim.mode === 'shared' && { omitsReaders: true }) }
+  let query: QueueQuery = { ...filter, minCreateRevision: 0, limit: FIRST_SPAN + count - 1 }
   for (let span = FIRST_SPAN; ; span *= 8) {
     const { entries, revision } = await read(query)
     const waiters = entries.filter(isWaiter).sort((a, b) => a.createRevision - b.createRevision)
@@ -66,7 +65,7 @@ export async function findNeighbors<
     const isTruncated = query.limit > 0 && entries.length >= query.limit
     if (!isTruncated && (ahead.length === count || query.minCreateRevision === 0))
       return { own: waiters.filter(({ createRevision }) => createRevision === token), ahead, revision }
-    query = { minCreateRevision: Math.max(0, token - span), maxCreateRevision: token, limit: 0 }
+    query = { ...filter, minCreateRevision: Math.max(0, token - span), limit: 0 }
   }
 }
 

@@ -25,6 +25,11 @@ export class SortedIds {
     if (chunk.length === 0) this.#chunks.splice(at, 1)
   }
 
+  has(id: bigint): boolean {
+    const chunk = this.#chunks[this.#chunkOf(id)]
+    return chunk !== undefined && chunk[countUpTo(chunk, id) - 1] === id
+  }
+
   /** The ids above `id`. The set must not change during the iteration. */
   *after(id: bigint): Iterable<bigint> {
     for (let at = this.#chunkOf(id); at < this.#chunks.length; at++) {

@@ -1,3 +1,4 @@
+import { isSharedValue, SHARED_VALUE } from '../../coordination/lock-queue.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { optionalUintSize } from '../../wire/encoding/protobuf.ts'
 import { EncodedEntries, RESPONSE_OVERHEAD_BYTES } from '../../wire/keys/reads.ts'
@@ -180,7 +181,8 @@ export class RangeReader implements RangeRead {
     const { reverse, delimiter, minCreateRevision: min, maxCreateRevision: max } = this.#query
     // A common prefix is listed regardless of the revisions of its keys.
     const isByCreation = max > 0 && delimiter.length === 0 && this.#isLatest
-    const cells = isByCreation ? this.#space.createdWithin(range, min, max) : undefined
+    const isReader = this.#query.omitsReaders ? (cell: number) => this.#isReader(cell) : undefined
+    const cells = isByCreation ? this.#space.createdWithin(range, min, max, isReader) : undefined
     if (cells !== undefined) return [reverse ? cells.reverse() : cells]
     return this.#space.within(range, reverse, !this.#isLatest)
   }
@@ -194,6 +196,7 @@ export class RangeReader implements RangeRead {
     const { keysOnly } = this.#query
     if (location === NEWEST) {
       if (!this.#newestMatches(cell)) return true
+      if (this.#query.omitsReaders && this.#omitsNewest(cell)) return true
       if (this.#isFull || (!keysOnly && this.#overflows(cell))) return false
       if (!keysOnly) this.#budget -= this.#space.size(cell) + (this.#space.isCached(cell) ? 0 : ROW_BYTES)
       return this.#space.encode(cell, keysOnly, this.#entries, this.#fetched)
@@ -210,7 +213,26 @@ export class RangeReader implements RangeRead {
         value: NO_VALUE,
       })
     if (!this.#matches(entry.createRevision, entry.modRevision)) return true
+    if (this.#omitsReaderOf(entry.createRevision) && isSharedValue(entry.value)) return true
     return !this.#isFull && this.#entries.addEntry(entry, keysOnly)
+  }
+
+  #omitsNewest(cell: number): boolean {
+    if (!this.#omitsReaderOf(this.#space.metadata(cell).createRevision)) return false
+    if (!this.#space.isCached(cell)) this.#budget -= ROW_BYTES
+    return this.#isReader(cell)
+  }
+
+  #omitsReaderOf(createRevision: number): boolean {
+    return this.#query.omitsReaders === true && createRevision < this.#query.maxCreateRevision
+  }
+
+  /** True if a key's newest value is that of a shared lock. */
+  #isReader(cell: number): boolean {
+    const valueBytes = this.#space.size(cell) - this.#space.size(cell, true)
+    return (
+      valueBytes === SHARED_VALUE.length && isSharedValue(this.#space.value(cell, 'range', this.#fetched))
+    )
   }
 
   /** True if the query's limit has been reached. A further match only shows that there are more. */

@@ -23,6 +23,8 @@ interface Queue {
   readonly to: Uint8Array
   /** For each key, its create revision in the high bits and its cell in the low 32 bits. */
   readonly ids: SortedIds
+  /** The same without the keys that have turned out to be readers. Undefined until a read omits those. */
+  others: SortedIds | undefined
   size: number
   idleWrites: number
 }
@@ -43,19 +45,21 @@ export class CreationOrder {
   /**
    * The cells of the existing keys in a range that were created from `min` through `max`, in key order. Undefined if
    * a scan is needed.
+   *
+   * @param isReader leaves out these keys, unless they were created at `max`. It is called once per change of a reader
    */
-  find(range: KeyRange, min: number, max: number): Uint32Array | undefined {
+  find(
+    range: KeyRange,
+    min: number,
+    max: number,
+    isReader?: (cell: number) => boolean,
+  ): Uint32Array | undefined {
     const queue = this.#queueOf(range)
     if (queue === undefined) return undefined
     queue.idleWrites = 0
-    const end = BigInt(max + 1) << 32n
-    const found: number[] = []
-    // No cell is 0, so this does not skip any key created at `min`.
-    for (const id of queue.ids.after(BigInt(min) << 32n)) {
-      if (id >= end) break
-      if (found.push(Number(BigInt.asUintN(32, id))) > MAX_MATCHES) return undefined
-    }
-    const keyed = found.map((cell) => ({ cell, key: this.#index.cells.key(cell) }))
+    const found = isReader ? withoutReaders(queue, min, max, isReader) : idsWithin(queue.ids, min, max)
+    if (found === undefined || found.length > MAX_MATCHES) return undefined
+    const keyed = found.map(cellOf).map((cell) => ({ cell, key: this.#index.cells.key(cell) }))
     keyed.sort((a, b) => Buffer.compare(a.key, b.key))
     return Uint32Array.from(keyed, ({ cell }) => cell)
   }
@@ -65,8 +69,14 @@ export class CreationOrder {
     const { cells } = this.#index
     for (const queue of this.#queues) {
       if (cells.compare(cell, queue.from) >= 0 && cells.compare(cell, queue.to) < 0) {
-        if (change > 0) queue.ids.add(this.#idOf(cell))
-        else queue.ids.delete(this.#idOf(cell))
+        const id = this.#idOf(cell)
+        if (change > 0) {
+          queue.ids.add(id)
+          queue.others?.add(id)
+        } else {
+          queue.ids.delete(id)
+          if (queue.others?.has(id)) queue.others.delete(id)
+        }
         queue.size += change
       }
       if (queue.size === 0 || queue.size > MAX_KEYS || ++queue.idleWrites > MAX_IDLE_WRITES)
@@ -84,7 +94,7 @@ export class CreationOrder {
     if (size < MIN_KEYS || size > MAX_KEYS) return undefined
     // The bounds are copied so that they do not keep a request's buffer alive.
     const bounds = { from: Uint8Array.from(from), to: Uint8Array.from(to) }
-    const queue = { ...bounds, ids: new SortedIds(), size, idleWrites: 0 }
+    const queue = { ...bounds, ids: new SortedIds(), others: undefined, size, idleWrites: 0 }
     for (const cells of this.#index.within(range, false, false))
       for (const cell of cells) queue.ids.add(this.#idOf(cell))
     this.#queues.push(queue)
@@ -94,4 +104,37 @@ export class CreationOrder {
   #idOf(cell: number): bigint {
     return (BigInt(this.#index.cells.createRevision(cell)) << 32n) | BigInt(cell)
   }
+}
+
+/** Stops at one more than `MAX_MATCHES`. */
+function idsWithin(ids: SortedIds, min: number, max: number): bigint[] {
+  const end = BigInt(max + 1) << 32n
+  const found: bigint[] = []
+  // No cell is 0, so this does not skip any key created at `min`.
+  for (const id of ids.after(BigInt(min) << 32n)) if (id >= end || found.push(id) > MAX_MATCHES) break
+  return found
+}
+
+/** Examining a key may read the disk, so a call examines only so many. Undefined if they were not all. */
+function withoutReaders(
+  queue: Queue,
+  min: number,
+  max: number,
+  isReader: (cell: number) => boolean,
+): bigint[] | undefined {
+  if (queue.others === undefined) {
+    queue.others = new SortedIds()
+    for (const id of queue.ids.after(0n)) queue.others.add(id)
+  }
+  const candidates = idsWithin(queue.others, min, max - 1)
+  const found = min <= max ? idsWithin(queue.ids, max, max) : []
+  for (const id of candidates) {
+    if (isReader(cellOf(id))) queue.others.delete(id)
+    else found.push(id)
+  }
+  return candidates.length > MAX_MATCHES ? undefined : found
+}
+
+function cellOf(id: bigint): number {
+  return Number(BigInt.asUintN(32, id))
 }

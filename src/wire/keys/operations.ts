@@ -18,7 +18,7 @@ import { Level } from '../feature-level.ts'
 import { leaseId } from './leases.ts'
 import { leveled, leveledEnum, type LeveledFields, leveledOneOf, withLevels } from '../encoding/leveled.ts'
 import { WireError } from '../encoding/protobuf.ts'
-import { type KeyRange, RANGE_QUERY, type RangeQuery } from './range.ts'
+import { type KeyRange, RANGE_QUERY, type StepQuery } from './range.ts'
 
 const { First, EtcdRules, Counters, Bounds } = Level
 
@@ -257,7 +257,7 @@ const deleteStep = leveled<DeleteStep>({
   previous: [3, bool, First],
 })
 
-interface RangeStep extends RangeQuery {
+interface RangeStep extends StepQuery {
   readonly type: 'range'
   /** The revision to read at, from before the transaction. Default: the latest. */
   readonly revision?: number | undefined
@@ -265,7 +265,7 @@ interface RangeStep extends RangeQuery {
 
 const rangeStep = leveled<RangeStep>({
   type: 'range',
-  ...withLevels<RangeQuery>(RANGE_QUERY, {
+  ...withLevels<StepQuery>(RANGE_QUERY, {
     from: First,
     to: First,
     limit: First,

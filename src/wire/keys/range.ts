@@ -1,5 +1,14 @@
 import type { LeaseStatus } from './leases.ts'
-import { bool, bytes, type Fields, message, type MessageType, optional, uint } from '../encoding/codec.ts'
+import {
+  bool,
+  bytes,
+  type Fields,
+  message,
+  type MessageType,
+  optional,
+  uint,
+  unlessZero,
+} from '../encoding/codec.ts'
 import { NO_BYTES } from '../encoding/protobuf.ts'
 import type { AccessTable } from '../access/access-control.ts'
 import type { TimesResult } from './times.ts'
@@ -39,7 +48,15 @@ export interface RangeQuery extends KeyRange {
    * has version 0 and no value.
    */
   readonly changes: boolean
+  /**
+   * Omits the readers of a shared lock that were created before `maxCreateRevision`. Transactions and nodes before 0.7.0
+   * ignore it.
+   */
+  readonly omitsReaders?: boolean | undefined
 }
+
+/** The parameters that a step of a transaction has too. */
+export type StepQuery = Omit<RangeQuery, 'omitsReaders'>
 
 /** The fields of a read response other than its entries. */
 export interface ReadExtras {
@@ -94,7 +111,7 @@ export function prefixEnd(prefix: Uint8Array): Uint8Array | undefined {
   return end
 }
 
-export const RANGE_QUERY: Fields<RangeQuery> = Object.freeze({
+export const RANGE_QUERY: Fields<StepQuery> = Object.freeze({
   from: [1, bytes],
   to: [2, optional(bytes)],
   limit: [3, uint],
@@ -111,4 +128,7 @@ export const RANGE_QUERY: Fields<RangeQuery> = Object.freeze({
   changes: [14, bool],
 } as const)
 
-export const rangeQuery: MessageType<RangeQuery> = message(RANGE_QUERY)
+export const rangeQuery: MessageType<RangeQuery> = message<RangeQuery>({
+  ...RANGE_QUERY,
+  omitsReaders: [16, unlessZero(bool)],
+})
