@@ -86,6 +86,7 @@ export const DIAGNOSES = Object.freeze([
   'TOKEN_UNDECIDED',
   'SEQUENCE_REUSED',
   'DETAILS_DROPPED',
+  'TOO_MANY_LEASES',
 ] as const)
 
 export type Diagnosis = (typeof DIAGNOSES)[number]

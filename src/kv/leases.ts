@@ -176,6 +176,7 @@ export class Leases {
     return refusal(
       'RESOURCE_EXHAUSTED',
       `too many leases: ${this.size} exist, and ${available} more can be granted`,
+      'TOO_MANY_LEASES',
     )
   }
 

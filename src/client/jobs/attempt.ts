@@ -1,6 +1,6 @@
 import { inspect } from 'node:util'
 import { timeOfDay, type Timer } from '../../common/clock.ts'
-import { BalsaError, isRateLimited, ResourceExhaustedError } from '../../common/errors.ts'
+import { BalsaError, diagnosisOf, isRateLimited, ResourceExhaustedError } from '../../common/errors.ts'
 import {
   detailsIn,
   detailsKey,
@@ -13,7 +13,7 @@ import type { Lock } from '../locks/locks.ts'
 import { keyGoneError } from '../locks/queue.ts'
 import type { Reporter } from '../monitoring/reporter.ts'
 import { abortedBy, isOutage, retryOutages } from '../calls/retry.ts'
-import type { Runtime } from '../network/runtime.ts'
+import { pause, type Runtime } from '../network/runtime.ts'
 import { isDone, isRecord, type JobClient, readDetails, storedJob } from './keys.ts'
 import { type StoreDeps, transact } from '../locks/join.ts'
 import type { KeyEntry } from '../../wire/types.ts'
@@ -37,7 +37,7 @@ const REPORT_TIMEOUT_MS = 2000
 
 const MIN_RENEWAL_INTERVAL_MS = 500
 
-/** The pause between tries to record a job in the background. It does not keep the process alive. */
+/** The pause between tries to record a job. In the background, it does not keep the process alive. */
 const RECORD_PAUSE_MS = 250
 
 export const DETAILS_REFUSED = 'running a job without details, because they were refused'
@@ -182,7 +182,7 @@ export class Attempt {
 
   /**
    * Records success. Even if a lock is lost by now, the record keeps later callers from running the task yet again.
-   * Waits out an outage for as long as the id's lock is held.
+   * Waits out an outage, or the lease limit, for as long as the id's lock is held.
    *
    * @returns why the locks may not have been held throughout, or undefined if they were
    */
@@ -203,6 +203,8 @@ export class Attempt {
         const refusal = error.cause instanceof BalsaError && error.outcomeUnknown ? error.cause : error
         if (refusal.reason === 'LEASE_NOT_FOUND') leaseId = undefined
         else if (details !== undefined && refusesOnlyDetails(refusal)) details = undefined
+        else if (refusal.diagnosis === 'TOO_MANY_LEASES' && this.#locks[0]!.hasLease)
+          await pause(runtime, RECORD_PAUSE_MS)
         else if (!isOutage(error) || !this.#locks[0]!.hasLease) throw error
       }
     }
@@ -308,8 +310,9 @@ export function newDetails(
   return nextDetails(start, token, lease, earlier)
 }
 
-/** The refusal that a write got until its timeout, as at the lease limit. That is no outage to wait out. */
+/** The refusal at the lease limit, or one that a write got until its timeout. That is no outage to wait out. */
 export function limitBehind(error: unknown): BalsaError | undefined {
+  if (diagnosisOf(error) === 'TOO_MANY_LEASES') return error as BalsaError
   const { cause } = error as Error
   return cause instanceof ResourceExhaustedError && !isRateLimited(cause) ? cause : undefined
 }

@@ -80,6 +80,8 @@ const LEGACY_DIAGNOSES: Readonly<
       'COMMAND_UNKNOWN',
     ],
   ],
+  // Releases up to 0.6.0 send no diagnosis with this.
+  RESOURCE_EXHAUSTED: [[/^too many leases/, 'TOO_MANY_LEASES']],
   UNIMPLEMENTED: [[/^(?:Unknown|There is no|The server does not implement the) method /, 'METHOD_UNKNOWN']],
   UNAVAILABLE: [
     [/runs? an older release|running a newer release/, 'OLDER_RELEASE'],
