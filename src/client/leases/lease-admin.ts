@@ -61,11 +61,12 @@ export function findLeases(
           checked,
         ),
       )
+    const withKeys = inFittingParts(async (leases) => (await request({ ...query, leases })).leases!)
     const list = async (): Promise<LeaseInfo[]> => {
       const all: LeaseInfo[] = []
       for await (const page of leasePages(request)) {
         const ids = page.map(({ id = 0n }) => id)
-        const found = query.keys && ids.length > 0 ? (await request({ ...query, leases: ids })).leases! : page
+        const found = query.keys ? await withKeys(ids) : page
         for (const [i, lease] of found.entries())
           if (lease.ttlMs > 0) all.push({ ...infoOf(lease, 0), id: `${ids[i]}` })
       }
@@ -73,6 +74,27 @@ export function findLeases(
     }
     list().then(resolve, reject)
   })
+}
+
+type Lookup = (ids: readonly bigint[]) => Promise<readonly LeaseStatus[]>
+
+/** Halves a lookup whenever its response is too large. The size recovers slowly, since a refusal costs as much as a response. */
+function inFittingParts(lookUp: Lookup): Lookup {
+  let partSize = Infinity
+  return async (ids) => {
+    const found: LeaseStatus[] = []
+    while (found.length < ids.length) {
+      const part = ids.slice(found.length, found.length + partSize)
+      try {
+        found.push(...(await lookUp(part)))
+        partSize = Math.ceil(partSize * 1.1)
+      } catch (error) {
+        if (part.length === 1 || !(error instanceof InvalidArgumentError)) throw error
+        partSize = Math.floor(part.length / 2)
+      }
+    }
+    return found
+  }
 }
 
 /**
