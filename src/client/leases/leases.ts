@@ -43,16 +43,19 @@ export class Lease {
    */
   readonly signal: AbortSignal
   readonly #revoke: () => Promise<void>
+  readonly #dispose: () => Promise<void>
 
   /**
    * @param revoke revokes the lease, at most once
+   * @param dispose does the same, but may resolve earlier
    * @internal
    */
-  constructor(id: bigint, ttlMs: number, signal: AbortSignal, revoke: () => Promise<void>) {
+  constructor(id: bigint, ttlMs: number, signal: AbortSignal, revoke: () => Promise<void>, dispose = revoke) {
     this.id = `${id}`
     this.ttlMs = ttlMs
     this.signal = signal
     this.#revoke = revoke
+    this.#dispose = dispose
   }
 
   /**
@@ -63,9 +66,12 @@ export class Lease {
     return this.#revoke()
   }
 
-  /** Revokes the lease. Never rejects, because the block's work is done and the lease will expire anyway. */
+  /**
+   * Revokes the lease. Never rejects, and does not wait out an outage, because the block's work is done and the lease will
+   * expire anyway.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.revoke().catch(() => {})
+    await this.#dispose().catch(() => {})
   }
 }
 
@@ -89,6 +95,10 @@ const WAKE_CHECK_MS = 500
  * its response can show that the wall clock was merely stepped.
  */
 const WAKE_GRACE_MS = 2000
+
+/** The end of a block waits this many milliseconds for a leader, so that its lease is gone after a failover too. */
+const FAILOVER_MS = 2000
+const REACHABILITY_CHECK_MS = 100
 
 /** The maximum delay that a timer accepts, in milliseconds. */
 const MAX_TIMER_MS = 2 ** 31 - 1
@@ -230,7 +240,24 @@ export class LeaseHolder {
     if (this.#held.size === 0) this.#watchForSuspension()
     this.#held.add(held)
     this.#wakeAt(held.renewAt)
-    return new Lease(id, ttlMs, ended.signal, () => this.#revoke(held, `lease ${id} was revoked`))
+    const revoke = (): Promise<void> => this.#revoke(held, `lease ${id} was revoked`)
+    return new Lease(id, ttlMs, ended.signal, revoke, () => {
+      const loss = ended.signal.reason as BalsaError | undefined
+      const isOutageKnown = loss?.code === 'TIMEOUT' && loss.diagnosis !== 'PROCESS_PAUSED'
+      return this.#whileReachable(revoke(), isOutageKnown ? 0 : FAILOVER_MS)
+    })
+  }
+
+  /** Waits for a revocation, but after `graceMs` only while a leader is connected. It then goes on in the background. */
+  #whileReachable(revocation: Promise<void>, graceMs: number): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const check = (): void => {
+        if (this.#dispatcher.leaderEndpoint === undefined) resolve()
+        else timer = this.#clock.after(REACHABILITY_CHECK_MS, check)
+      }
+      let timer = this.#clock.after(graceMs, check)
+      revocation.finally(() => timer.cancel()).then(resolve, reject)
+    })
   }
 
   #unheld(id: bigint, ttlMs: number): Lease {

@@ -184,11 +184,11 @@ export class Turn {
    *
    * @internal
    */
-  protected async leave(): Promise<void> {
+  protected async leave(end = (lease: Lease) => lease.revoke()): Promise<void> {
     this.#giveUp()
     if (this.#isVacated) discard([this.#lease])
     else if (this.#keptUntil !== undefined) void this.#keptUntil.then(() => discard([this.#lease]))
-    else await this.#lease.revoke()
+    else await end(this.#lease)
   }
 
   #giveUp(): void {
@@ -197,11 +197,11 @@ export class Turn {
   }
 
   /**
-   * Releases the lock or leadership. Never rejects, because the block's work is done and the lease will expire
-   * anyway.
+   * Releases the lock or leadership. Never rejects, and does not wait out an outage, because the block's work is done
+   * and the lease will expire anyway.
    */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.leave().catch(() => {})
+    await this.leave((lease) => lease[Symbol.asyncDispose]())
   }
 }
 
