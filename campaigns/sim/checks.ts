@@ -82,6 +82,7 @@ export const CHECKS = {
     excuses: { 'two snapshots share the uplink': 'regions.md#bandwidth' },
   },
   'a blocking job': { mode: 'swarm' },
+  'a hanging job': { mode: 'swarm' },
   'a suspended client': {
     mode: 'swarm',
     excuses: {

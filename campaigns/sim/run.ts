@@ -6,6 +6,7 @@ import { reportUnrepaired, runUntilRepaired } from './self-repair/faults.ts'
 import { makeMistake } from './self-repair/mistakes.ts'
 import { abandonSession, isOverResponseBudget } from './swarm/abandoned-session.ts'
 import { expectBlockingJobOnce } from './swarm/blocking-job.ts'
+import { expectHangingJobReplaced } from './swarm/hanging-job.ts'
 import { problemOf } from './verdict.ts'
 import type { TraceLine } from './trace.ts'
 import type { Breach } from './stage.ts'
@@ -170,6 +171,7 @@ class Run {
     this.#expectWatchersCaughtUp()
     if (world.plan.swarm?.features.has('low-memory')) this.#expectWatchesAtEveryNode()
     if (world.swarm?.jobs !== undefined && world.breach === undefined) expectBlockingJobOnce(world)
+    if (world.swarm?.jobs !== undefined && world.breach === undefined) expectHangingJobReplaced(world)
     if (hasBandwidth && world.breach === undefined) expectCatchUpOverFullUplink(world)
     if (hasBandwidth && world.breach === undefined) new HeavyWriters(world).expectLocksKept()
     if (world.plan.swarm?.features.has('suspended-client') && world.breach === undefined)

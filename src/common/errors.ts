@@ -51,6 +51,7 @@ export const REASONS = Object.freeze({
   QUOTA_EXCEEDED: 'RESOURCE_EXHAUSTED',
   RATE_LIMITED: 'RESOURCE_EXHAUSTED',
   TIME_NOT_RETAINED: 'COMPACTED',
+  MAX_HOLD_EXCEEDED: 'ABORTED',
 } as const satisfies Readonly<Record<string, ErrorCode>>)
 
 export type ErrorReason = keyof typeof REASONS

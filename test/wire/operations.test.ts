@@ -217,6 +217,8 @@ describe('the descriptions of operations have the same fields as kv.proto', () =
   for (const [message, codec] of Object.entries(codecs)) {
     it(message, () => {
       for (const { path, bytes, shows, without } of samples(message)) {
+        // Only a read has it, because it must not change the result of an entry.
+        if (path.endsWith('RangeQuery.omitsReaders')) continue
         const value = codec.decode(bytes)
         if (without !== undefined) {
           assert.deepEqual(value, codec.decode(without), `${path} is missing in kv.proto`)

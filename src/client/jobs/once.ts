@@ -3,6 +3,7 @@ import { CALL_OPTIONS, checkCount, checkFunction, checkOptions, MAX_TIMEOUT_MS }
 import { anyOf } from '../calls/abort-signals.ts'
 import { withDeadline } from '../calls/deadline.ts'
 import { lostError, type RunningTasks, unfinishedError } from '../locks/exclusive.ts'
+import { type HoldLimit, runWithinLimit } from '../locks/hold-limit.ts'
 import { Lock } from '../locks/locks.ts'
 import {
   checkQueueOptions,
@@ -50,6 +51,7 @@ const ONCE_OPTIONS = new Set([
   'waitMs',
   ...CALL_OPTIONS,
   'stopSignal',
+  'maxHoldMs',
 ])
 
 /** @internal */
@@ -84,7 +86,12 @@ export async function runOnce<Result>(
     (signal) => claimJob(deps, id, { ...options, signal }),
   )
   if (claim === undefined) return { ran: false }
-  return { ran: true, result: await deps.tasks.run(claim.locks, () => runClaimed(id, claim, task)) }
+  const limit = {
+    runtime: deps.queue.runtime,
+    maxHoldMs: options.maxHoldMs,
+    label: `job ${JSON.stringify(id)}`,
+  }
+  return { ran: true, result: await deps.tasks.run(claim.locks, () => runClaimed(claim, limit, task)) }
 }
 
 function checkOnceOptions(id: string, given: OnceOptions | undefined): OnceOptions {
@@ -170,12 +177,12 @@ function locksAt(client: JobClient, places: readonly Place[], stop: AbortSignal 
 }
 
 async function runClaimed<Result>(
-  id: string,
   { locks, attempt }: Claim,
+  limit: HoldLimit,
   task: (lock: Lock) => Result,
 ): Promise<Awaited<Result>> {
   const lock = locks.at(-1)!
-  const job = `job ${JSON.stringify(id)}`
+  const job = limit.label
   const record = (result: unknown): Promise<BalsaError | undefined> =>
     attempt.record().catch(async (error: unknown) => {
       if (!(error instanceof BalsaError)) throw error
@@ -190,11 +197,12 @@ async function runClaimed<Result>(
   const argument = new TaskArgument(lock)
   const renewals = attempt.keepDetails()
   try {
-    result = await task(argument.lock)
+    result = await runWithinLimit(locks, limit, () => task(argument.lock))
     if (!lock.hasFinished) {
       // A task can learn of a shutdown without its argument.
       if (argument.wasUsed || locks[0]!.wasStopped) throw unfinishedError(job, locks, result)
-      unnoticedLoss = lock.signal.reason as BalsaError
+      const cause = lock.signal.reason as BalsaError
+      if (cause.reason !== 'MAX_HOLD_EXCEEDED') unnoticedLoss = cause
     }
   } catch (error) {
     await (lock.isMarkedFinished ? record(undefined) : attempt.reportFailure(error))

@@ -42,20 +42,14 @@ export class Lease {
    * afterward.
    */
   readonly signal: AbortSignal
-  readonly #revoke: () => Promise<void>
-  readonly #dispose: () => Promise<void>
+  readonly #controls: LeaseControls
 
-  /**
-   * @param revoke revokes the lease, at most once
-   * @param dispose does the same, but may resolve earlier
-   * @internal
-   */
-  constructor(id: bigint, ttlMs: number, signal: AbortSignal, revoke: () => Promise<void>, dispose = revoke) {
+  /** @internal */
+  constructor(id: bigint, ttlMs: number, signal: AbortSignal, controls: LeaseControls) {
     this.id = `${id}`
     this.ttlMs = ttlMs
     this.signal = signal
-    this.#revoke = revoke
-    this.#dispose = dispose
+    this.#controls = controls
   }
 
   /**
@@ -63,7 +57,16 @@ export class Lease {
    * Idempotent.
    */
   revoke(): Promise<void> {
-    return this.#revoke()
+    return this.#controls.revoke()
+  }
+
+  /**
+   * Ends the renewals. `signal` is aborted shortly before the lease expires.
+   *
+   * @internal
+   */
+  letExpire(): void {
+    this.#controls.letExpire()
   }
 
   /**
@@ -71,8 +74,17 @@ export class Lease {
    * expire anyway.
    */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#dispose().catch(() => {})
+    await this.#controls.dispose().catch(() => {})
   }
+}
+
+/** @internal */
+interface LeaseControls {
+  /** Revokes the lease, at most once. */
+  revoke(): Promise<void>
+  /** Does the same, but may resolve earlier. */
+  dispose(): Promise<void>
+  letExpire(): void
 }
 
 /** A lease is renewed after this fraction of its TTL, so two renewals can fail. */
@@ -118,6 +130,8 @@ interface HeldLease {
   renewAt: number
   /** The error of the last renewal, if the cluster refused it. */
   refusal?: BalsaError | undefined
+  /** True once its holder has ended the renewals. */
+  isExpiring?: boolean
   /** The options of its revocation. */
   readonly revocation?: CallOptions
   revoked?: Promise<void>
@@ -241,11 +255,12 @@ export class LeaseHolder {
     this.#held.add(held)
     this.#wakeAt(held.renewAt)
     const revoke = (): Promise<void> => this.#revoke(held, `lease ${id} was revoked`)
-    return new Lease(id, ttlMs, ended.signal, revoke, () => {
+    const dispose = (): Promise<void> => {
       const loss = ended.signal.reason as BalsaError | undefined
       const isOutageKnown = loss?.code === 'TIMEOUT' && loss.diagnosis !== 'PROCESS_PAUSED'
       return this.#whileReachable(revoke(), isOutageKnown ? 0 : FAILOVER_MS)
-    })
+    }
+    return new Lease(id, ttlMs, ended.signal, { revoke, dispose, letExpire: () => (held.isExpiring = true) })
   }
 
   /** Waits for a revocation, but after `graceMs` only while a leader is connected. It then goes on in the background. */
@@ -262,10 +277,12 @@ export class LeaseHolder {
 
   #unheld(id: bigint, ttlMs: number): Lease {
     const ended = new AbortController()
-    return new Lease(id, ttlMs, ended.signal, async () => {
+    const revoke = async (): Promise<void> => {
       ended.abort(new AbortedError(`lease ${id} was revoked`))
       await revokeLease(this.#requests, `${id}`, undefined)
-    })
+    }
+    const dispose = (): Promise<void> => this.#whileReachable(revoke(), FAILOVER_MS)
+    return new Lease(id, ttlMs, ended.signal, { revoke, dispose, letExpire() {} })
   }
 
   #revoke(held: HeldLease, message: string): Promise<void> {
@@ -322,7 +339,8 @@ export class LeaseHolder {
       const safeUntil = held.sentAt.monotonicMs + held.ttlMs * SAFE_FRACTION
       if (safeUntil <= now) {
         this.#abandon(held, renewalError(held, lateMs, this.#obstacle))
-      } else if (held.renewAt - held.ttlMs * BATCH_FRACTION <= now) {
+      } else if (held.isExpiring) next = Math.min(next, safeUntil)
+      else if (held.renewAt - held.ttlMs * BATCH_FRACTION <= now) {
         due.push(held)
         next = Math.min(next, safeUntil)
       } else next = Math.min(next, safeUntil, held.renewAt)
@@ -418,9 +436,14 @@ function suspensionError({ id }: HeldLease): BalsaError {
 }
 
 /** The cause of a lease's loss, when no renewal has succeeded in time. */
-function renewalError({ id, ttlMs, refusal }: HeldLease, lateMs: number, obstacle: string): BalsaError {
+function renewalError(
+  { id, ttlMs, refusal, isExpiring }: HeldLease,
+  lateMs: number,
+  obstacle: string,
+): BalsaError {
   if (refusal !== undefined) return refusal
   const wasPaused = lateMs > ttlMs * RENEW_FRACTION
+  if (isExpiring && !wasPaused) return new TimeoutError(`lease ${id} is expiring after the maximum hold time`)
   const cause = wasPaused ? 'this process was paused, or its event loop was blocked' : obstacle
   return new TimeoutError(`lease ${id} could not be renewed in time: ${cause}`, {
     diagnosis: wasPaused ? 'PROCESS_PAUSED' : undefined,

@@ -24,13 +24,14 @@ export class Turn {
    * The reason is the cause of the loss. If its code is ABORTED, there may already be a new holder. Otherwise, the lease
    * could not be renewed or the credentials were refused, and you have a tenth of `ttlMs` left to stop.
    *
-   * It is also aborted by `stopSignal`, and by closing the client.
+   * It is also aborted by `stopSignal`, after `maxHoldMs`, and by closing the client.
    */
   readonly signal: AbortSignal
   readonly #lease: Lease
   /** Aborted once the turn is lost or released. */
   readonly #ended = new AbortController()
   readonly #stopped = new AbortController()
+  readonly #overdue = new AbortController()
   readonly #stopSignal: AbortSignal | undefined
   /** The reason of `#ended`, if the holder gave up the turn. */
   #release: AbortedError | undefined
@@ -41,7 +42,7 @@ export class Turn {
   constructor({ client, key, lease, token, revision, stopSignal }: AcquiredTurn) {
     this.key = key
     this.token = token
-    this.signal = anyOf(this.#ended.signal, this.#stopped.signal, stopSignal)
+    this.signal = anyOf(this.#ended.signal, this.#stopped.signal, this.#overdue.signal, stopSignal)
     this.#lease = lease
     this.#stopSignal = stopSignal
     const onLeaseEnd = (): void => this.lose(lease.signal.reason as BalsaError)
@@ -53,6 +54,11 @@ export class Turn {
   /** @internal */
   get leaseId(): string {
     return this.#lease.id
+  }
+
+  /** @internal */
+  get ttlMs(): number {
+    return this.#lease.ttlMs
   }
 
   /** @internal */
@@ -161,6 +167,16 @@ export class Turn {
    */
   stop(reason: BalsaError): void {
     this.#stopped.abort(reason)
+  }
+
+  /**
+   * Tells the holder to stop, and keeps the turn only until its lease expires.
+   *
+   * @internal
+   */
+  endHold(reason: BalsaError): void {
+    this.#lease.letExpire()
+    this.#overdue.abort(reason)
   }
 
   /** @internal */

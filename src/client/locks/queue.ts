@@ -89,12 +89,17 @@ export interface LockOptions {
   readonly signal?: AbortSignal | undefined
   /** Aborts the wait, and afterward the lock's own `signal`. The lock stays held until its task ends or you release it. */
   readonly stopSignal?: AbortSignal | undefined
+  /**
+   * After the lock has been held for this many milliseconds, its `signal` is aborted and its lease is no longer renewed. If the
+   * task has not ended when the lease expires, the call rejects with the reason MAX_HOLD_EXCEEDED. Default: no limit.
+   */
+  readonly maxHoldMs?: number | undefined
 }
 
 /** A wait ignores `failFast`, but accepts it, so that callers can reuse their call options. */
 const QUEUE_OPTIONS = new Set(['ttlMs', 'waitMs', ...CALL_OPTIONS, 'stopSignal'])
 
-const LOCK_OPTIONS = new Set([...QUEUE_OPTIONS, 'permits', 'mode'])
+const LOCK_OPTIONS = new Set([...QUEUE_OPTIONS, 'permits', 'mode', 'maxHoldMs'])
 
 /** A waiter gives up after this many leases in a row have ended before it could read the queue: its TTL is too short. */
 const MAX_UNUSED_LEASES = 10
@@ -181,6 +186,7 @@ export function checkQueueOptions({
   permits = 1,
   mode = 'exclusive',
   waitMs = 0,
+  maxHoldMs,
   stopSignal,
 }: LockOptions): void {
   checkCount('ttlMs', ttlMs)
@@ -190,6 +196,7 @@ export function checkQueueOptions({
     throw new InvalidArgumentError(`mode must be 'exclusive' or 'shared', not ${inspect(mode)}`)
   if (mode === 'shared' && permits > 1) throw new InvalidArgumentError(SHARED_WITH_PERMITS)
   if (waitMs !== 0) checkTimeout(waitMs, 'waitMs')
+  if (maxHoldMs !== undefined) checkTimeout(maxHoldMs, 'maxHoldMs')
   if (stopSignal !== undefined) checkSignal(stopSignal)
 }
 

@@ -79,6 +79,28 @@ describe('balsa once', needs('posix'), () => {
     assert.match((await once('migration', '--', 'false')).errors, /never expires/)
   })
 
+  for (const [name, ...flags] of [['lock'], ['once'], ['once', '--lock', 'hung-too']] as const) {
+    it(`stops a command after \`${[name, ...flags].join(' ')} --max-hold\``, async () => {
+      const { ended, hadTime } = await startPolite(newWorld(), name, 'hung', ...flags, '--max-hold', '1s')
+      const { exitCode, errors } = await ended
+      assert.deepEqual([exitCode, hadTime(), await client.count({ prefix: 'hung/' })], [3, true, 0])
+      assert.match(errors, /maximum hold time of 1000 ms[^]*raise --max-hold/)
+    })
+
+    it(`kills a command that ignores \`${[name, ...flags].join(' ')} --max-hold\` before the lock passes on`, async () => {
+      const path = join(dir, randomUUID())
+      const limits = ['--max-hold', '500ms', '--ttl', '3s', '--grace', '1m']
+      const command = ['sh', '-c', 'trap "" TERM; echo $$ >"$0"; exec sleep 30', path]
+      const ended = balsaIn(newWorld(), name, 'deaf', ...flags, ...limits, '--', ...command)
+      const pid = await until(
+        'the command',
+        () => existsSync(path) && (Number(readFileSync(path, 'utf8')) || false),
+      )
+      await client.lock('deaf', () => assert.throws(() => process.kill(pid, 0), { code: 'ESRCH' }))
+      assert.equal((await ended).exitCode, 3)
+    })
+  }
+
   it('warns about an id that ends in a slash, whether it runs or not', async () => {
     for (const command of ['true', 'false']) {
       const { exitCode, errors } = await once('nightly/', '--', command)

@@ -67,6 +67,39 @@ describe('a long queue', () => {
     assert.ok(visits < 25 * WAITERS, `${visits} keys`)
   })
 
+  it('costs a few keys per reader, and shows each the nearest writer', async () => {
+    const replica = await Replica.create()
+    let sent = 0
+    const read = (query: QueueQuery) => {
+      const { entries, revision } = rangeResponse.decode(encoded(replica, { ...QUEUE, ...query }))
+      sent += entries.length
+      return Promise.resolve({ entries: entries.filter((entry) => entry !== undefined), revision })
+    }
+    const writerBefore = async (token: number) =>
+      (await findNeighbors(token, read, () => true, { permits: 1, mode: 'shared' })).ahead[0]?.createRevision
+    const set = (i: number, value: string) =>
+      succeeded(replica.run({ type: 'put', key: bytes(`q/${(i * 7919) % 1000}`), value: bytes(value) }))
+        .revision
+    const writers = new Map([
+      [50, ''],
+      [200, 'twelve bytes'],
+    ])
+    const tokens: number[] = []
+    let nearest: number | undefined
+    const visits = await visitsOf(async () => {
+      for (let i = 0; i < WAITERS; i++) {
+        tokens.push(set(i, writers.get(i) ?? 'balsa:shared'))
+        if (writers.has(i)) nearest = tokens[i]
+        else assert.equal(await writerBefore(tokens[i]!), nearest)
+      }
+    })
+    assert.ok(sent < 4 * WAITERS && visits < 10 * WAITERS, `${sent} keys sent, ${visits} visited`)
+    set(300, 'no reader now')
+    assert.equal(await writerBefore(tokens.at(-1)!), tokens[300])
+    replica.run({ type: 'delete', key: bytes(`q/${(300 * 7919) % 1000}`) })
+    assert.equal(await writerBefore(tokens.at(-1)!), tokens[200])
+  })
+
   it("costs a few keys per handover in etcd's services, with an observer", async () => {
     const replica = await Replica.create()
     const read = ({ range, keys }: ReadRequest) => {

@@ -33,6 +33,9 @@ const SIGNAL_SPREAD_MS = 100
 /** During an outage, a waiter reports at most once in this many milliseconds. */
 const REPORT_INTERVAL_MS = 60_000
 
+/** The longest delay of a timer, in whole days. */
+const MAX_HOLD_DAYS = 24
+
 interface HoldOptions {
   readonly grace: number
   readonly ttl: number
@@ -40,6 +43,7 @@ interface HoldOptions {
   readonly value?: string
   readonly permits?: number
   readonly mode?: LockMode
+  readonly maxHold?: number
 }
 
 /**
@@ -66,6 +70,7 @@ export function addLock(program: Command, invocation: Invocation): void {
         'shared: hold the lock together with other readers (default: exclusive)',
       ).choices(['exclusive', 'shared']),
     )
+    .addOption(maxHoldOption())
     .option('--prefix <prefix>', 'with ls: only locks whose names start with this')
     .option('--limit <count>', 'with ls: maximum number of locks', parseCount, 100)
     .option(
@@ -80,7 +85,7 @@ export function addLock(program: Command, invocation: Invocation): void {
       if (
         name === 'ls' &&
         commandArgs.length === 0 &&
-        !['ttl', 'wait', 'grace', 'permits', 'mode'].some(isGiven)
+        !['ttl', 'wait', 'grace', 'permits', 'mode', 'maxHold'].some(isGiven)
       ) {
         const { listLocks } = await import('./lock-list.ts')
         return withClient(command, invocation, (call) =>
@@ -103,6 +108,7 @@ export function addLock(program: Command, invocation: Invocation): void {
           ...options,
           mode: flags.mode,
           permits: flags.permits,
+          maxHoldMs: flags.maxHold,
         })
         return await runHolding(call, launch, lock, flags, options.signal)
       })
@@ -132,6 +138,7 @@ export function addOnce(program: Command, invocation: Invocation): void {
     .argument('<id>', 'names this run of the job, such as report/2027-01-31')
     .argument('<command...>')
     .addOption(rememberOption())
+    .addOption(maxHoldOption())
     .option('--lock <name>', 'also hold this lock, so that jobs with different ids do not overlap')
     .option('--no-details', 'do not store the host, times and last failure for `balsa job ls`')
     .option('--trust-exit-code', 'record exit code 0 as success even if the command was told to stop')
@@ -141,6 +148,12 @@ export function addOnce(program: Command, invocation: Invocation): void {
       runOnce(call, id, launch, flags, options),
     )
   })
+}
+
+function maxHoldOption(): Option {
+  const description =
+    'stop the command after this long, and kill it before its lock passes on (default: no limit)'
+  return durationOption('--max-hold <duration>', description, MAX_HOLD_DAYS)
 }
 
 function rememberOption(): Option {
@@ -180,8 +193,11 @@ async function runOnce(
       rememberMs: flags.remember,
       lock: flags.lock,
       details: flags.details,
+      maxHoldMs: flags.maxHold,
     })
   } catch (error) {
+    if (error instanceof LockLostError && error.reason === 'MAX_HOLD_EXCEEDED')
+      return reportRun(call, lossFailure(error), `${job} may run again`)
     if (error instanceof JobNotRecordedError || error instanceof LockLostError) {
       const advice = 'The command succeeded. Check `balsa job ls` before you repeat it.'
       return report(call, { ...explain(error), exitCode: ExitCode.Unavailable, ran: true, advice })
@@ -329,7 +345,7 @@ async function runHolding(
 async function run(
   call: Call,
   launch: Launch,
-  { token, signal }: Lock | Leadership,
+  { token, signal, lossSignal }: Lock | Leadership,
   { ttl, grace }: HoldOptions,
   settleMs = 0,
 ): Promise<Outcome> {
@@ -338,8 +354,13 @@ async function run(
   const env = { BALSA_LOCK_TOKEN: `${token}` }
   const job = new Job(launch, { context, env, graceMs: grace, settleMs })
   // Of the tenth of the TTL that remains, half is reserved for clock drift.
-  const onLost = (): void => job.terminate(mayHaveSuccessor(signal.reason as BalsaError) ? 0 : ttl / 20)
-  signal.addEventListener('abort', onLost)
+  const stopFor = (cause: BalsaError): void =>
+    job.terminate(cause.reason === 'MAX_HOLD_EXCEEDED' ? grace : mayHaveSuccessor(cause) ? 0 : ttl / 20)
+  const onStop = (): void => stopFor(signal.reason as BalsaError)
+  // After --max-hold, the loss of the lock cuts the grace period short.
+  const onLost = (): void => stopFor(lossSignal.reason as BalsaError)
+  lossSignal.addEventListener('abort', onLost)
+  signal.addEventListener('abort', onStop)
   try {
     return {
       ...(await job.exited),
@@ -347,7 +368,8 @@ async function run(
       wasCutShort: job.wasCutShort,
     }
   } finally {
-    signal.removeEventListener('abort', onLost)
+    lossSignal.removeEventListener('abort', onLost)
+    signal.removeEventListener('abort', onStop)
   }
 }
 
@@ -374,6 +396,12 @@ const LOSS_ADVICE: Readonly<Partial<Record<BalsaError['code'], string>>> = Objec
 })
 
 function lossFailure(loss: BalsaError): Failure {
+  if (loss.reason === 'MAX_HOLD_EXCEEDED')
+    return {
+      ...explain(loss),
+      exitCode: ExitCode.Unavailable,
+      advice: 'If the command needs longer, raise --max-hold.',
+    }
   const advice =
     loss.diagnosis === 'PROCESS_PAUSED'
       ? 'To outlast longer pauses, raise --ttl.'
