@@ -12,6 +12,7 @@ import type { RunningTasks } from './locks/exclusive.ts'
 import type { QueueDeps } from './locks/queue.ts'
 import { type PagedScan, type Range, rangeAfterKey, rangeToRead, type ScanOptions } from './keys/scan.ts'
 import { resultOf } from './calls/promise.ts'
+import type { ReserveUse } from '../wire/commands/grant-lease.ts'
 import type { RangeQuery } from '../wire/keys/range.ts'
 import type { KeyEntry } from '../wire/types.ts'
 
@@ -31,7 +32,11 @@ export interface ClientDeps {
   readonly tasks: RunningTasks
 }
 
-export function queueDepsOf(deps: ClientDeps, kind: QueueDeps['kind']): QueueDeps {
+export function queueDepsOf(
+  deps: ClientDeps,
+  kind: QueueDeps['kind'],
+  reserve: ReserveUse = 'lock',
+): QueueDeps {
   const { dispatcher, leases, namespace, reporter, runtime } = deps
   const requests = deps.requests.withoutFailFast()
   return {
@@ -46,6 +51,7 @@ export function queueDepsOf(deps: ClientDeps, kind: QueueDeps['kind']): QueueDep
       return leases.grantAs(
         id,
         terms,
+        reserve,
         self && { ...self, sinceMs: Date.now(), isElection: kind === 'election' },
       )
     },

@@ -88,6 +88,7 @@ export const DIAGNOSES = Object.freeze([
   'SEQUENCE_REUSED',
   'DETAILS_DROPPED',
   'TOO_MANY_LEASES',
+  'DATA_BUDGET_USED',
 ] as const)
 
 export type Diagnosis = (typeof DIAGNOSES)[number]

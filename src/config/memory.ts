@@ -38,8 +38,8 @@ const BASE_BYTES = 160 * MIB
 const MAX_BASE_BYTES = 1.5 * GIB
 
 /**
- * Derives the index budgets from a memory limit, in bytes. With an infinite limit, all but `historyBytes` are
- * Infinity.
+ * Derives the index budgets from a memory limit, in bytes. With an infinite limit, `totalBytes` and `liveBytes`
+ * are Infinity.
  */
 export function indexBudgetsFor(memoryBytes: number) {
   // The index retains about a fifth more than is counted for it.
@@ -53,6 +53,8 @@ export function indexBudgetsFor(memoryBytes: number) {
      * delay.
      */
     liveBytes: totalBytes - 3 * historyBytes,
+    /** For locks, elections and jobs, once data has used up `liveBytes`. It comes out of the room for history. */
+    reserveBytes: Math.floor(historyBytes / 2),
     /** The default for history. */
     historyBytes,
   }

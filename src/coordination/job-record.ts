@@ -26,6 +26,10 @@ export function recordKey(id: string): string {
   return id + RECORD_SUFFIX
 }
 
+export function isRecordKey(key: string): boolean {
+  return key.endsWith(RECORD_SUFFIX)
+}
+
 export function detailsKey(id: string): string {
   return id + DETAILS_SUFFIX
 }

@@ -194,6 +194,11 @@ function encodeDetails(details: JobDetails): Uint8Array {
   return Buffer.from(JSON.stringify(details) + ' '.repeat(padding))
 }
 
+/** True if data has used up the leases or the memory budget. A job can then still run from the reserve, without details. */
+export function needsReserve({ diagnosis }: BalsaError | ErrorDetail): boolean {
+  return diagnosis === 'TOO_MANY_LEASES' || diagnosis === 'DATA_BUDGET_USED'
+}
+
 /**
  * True if a write may succeed without the details. They need room and permission of their own, a larger value than the
  * record, and feature level 6.

@@ -1,3 +1,5 @@
+import { RESERVE_SHARES } from '../coordination/reserve.ts'
+import type { ReserveUse } from '../wire/commands/grant-lease.ts'
 import { Level } from './feature-level.ts'
 import { prefixBytes, Prefix, damaged, readRecord, sealedRecord } from './layout.ts'
 import type { KvLimits } from './limits.ts'
@@ -146,9 +148,11 @@ export class Leases {
   }
 
   /** Returns a refusal if there is no room for an explicit grant, or undefined if there is. */
-  grantRefusal(featureLevel: number): ErrorDetail | undefined {
-    const { maxLeases, reservedLeases } = this.#limits
-    return this.#limitRefusal(1, maxLeases + (featureLevel >= Level.Identity ? reservedLeases : 0))
+  grantRefusal(featureLevel: number, use?: ReserveUse): ErrorDetail | undefined {
+    const { lockLeases, maxLeases, reservedLeases } = this.#limits
+    const forGrants = featureLevel >= Level.Identity ? reservedLeases : 0
+    const forUse = use && featureLevel >= Level.Reserves ? Math.floor(lockLeases * RESERVE_SHARES[use]) : 0
+    return this.#limitRefusal(1, maxLeases + forGrants + forUse)
   }
 
   /** Returns a refusal if there is no room for the leases that puts with a TTL need, or undefined if there is. */

@@ -38,6 +38,8 @@ export interface KvLimits {
    * table with expiring keys does not block locks, elections and logins.
    */
   readonly reservedLeases: number
+  /** From `Reserves` on, this many more are only for locks, elections and jobs. */
+  readonly lockLeases: number
   /**
    * From that level on, a lease with at least this TTL, in milliseconds, keeps its remaining time across a leader
    * change.
@@ -75,6 +77,7 @@ export const KV_LIMITS: KvLimits = Object.freeze({
   maxSessionTtlMs: 24 * 60 * MINUTE,
   maxLeases: 500_000,
   reservedLeases: 50_000,
+  lockLeases: 20_000,
   longLeaseMs: LONG_LEASE_MS,
   maxLeaseBytes: 16 * MIB,
   maxLargeLeaseBytes: 256 * MIB,

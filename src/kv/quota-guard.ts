@@ -4,7 +4,15 @@ import type { KeyRange } from '../wire/keys/range.ts'
 import type { KeySpace } from './key-space.ts'
 import { quotePrefix } from './limit-changes.ts'
 import type { LongWork } from './long-work.ts'
-import type { QuotaMeter, QuotaMeters } from './quota-meters.ts'
+import {
+  addKey,
+  addTally,
+  chargeOf,
+  EMPTY,
+  type QuotaMeter,
+  type QuotaMeters,
+  type Tally,
+} from './quota-meters.ts'
 import type { QuotaViolations } from './types.ts'
 import { partitionPoint } from '../common/binary-search.ts'
 
@@ -16,10 +24,7 @@ export interface SizedPut {
 }
 
 /** The change in a quota's usage that a write would cause. Negative if it shrinks. */
-interface Growth {
-  bytes: number
-  keys: number
-}
+type Growth = Tally
 
 /**
  * Decides whether a write fits the quotas, before it changes anything. Only growth is limited, so a prefix that is
@@ -35,8 +40,8 @@ export class QuotaGuard {
   }
 
   /** Returns a refusal if these puts of distinct keys exceed a quota. */
-  refusalOf(meters: QuotaMeters, puts: readonly SizedPut[]): ErrorDetail | undefined {
-    return this.#decide(this.#growthOf(meters, puts))
+  refusalOf(meters: QuotaMeters, puts: readonly SizedPut[], featureLevel: number): ErrorDetail | undefined {
+    return this.#decide(this.#growthOf(meters, puts), featureLevel)
   }
 
   /** Like `refusalOf`, for the net effect of puts and of sorted deletes that cover none of the puts' keys. */
@@ -44,6 +49,7 @@ export class QuotaGuard {
     meters: QuotaMeters,
     puts: readonly SizedPut[],
     disjointDeletes: readonly KeyRange[],
+    featureLevel: number,
   ): LongWork<ErrorDetail | undefined> {
     const growths = this.#growthOf(meters, puts)
     for (const [meter, growth] of growths) {
@@ -54,14 +60,16 @@ export class QuotaGuard {
       })
       for (let i = first; i < disjointDeletes.length; i++) {
         // Measuring a delete means visiting its keys, so it is done only while it can change the decision.
-        if (violationOf(meter, growth) === undefined) break
+        if (violationOf(meter, growth, featureLevel) === undefined) break
         const range = intersection(disjointDeletes[i]!, { from: prefix, to: meter.end })
         if (range === undefined) break
-        growth.keys -= this.#keys.count(range.from, range.to)
-        growth.bytes -= yield* this.#keys.bytesIn(range)
+        yield* this.#keys.every(range, (cell) => {
+          addKey(growth, this.#keys.keyView(cell), -this.#keys.size(cell), -1)
+          return true
+        })
       }
     }
-    return this.#decide(growths)
+    return this.#decide(growths, featureLevel)
   }
 
   /** Returns the violations since the last call. */
@@ -80,18 +88,17 @@ export class QuotaGuard {
       const cell = this.#keys.find(key)
       const bytes = key.length + value.length - (cell === 0 ? 0 : this.#keys.size(cell))
       for (; meter !== undefined; meter = meter.parent) {
-        const growth = growths.get(meter) ?? { bytes: 0, keys: 0 }
-        growth.bytes += bytes
-        if (cell === 0) growth.keys++
+        const growth = growths.get(meter) ?? { ...EMPTY }
+        addKey(growth, key, bytes, cell === 0 ? 1 : 0)
         growths.set(meter, growth)
       }
     }
     return growths
   }
 
-  #decide(growths: ReadonlyMap<QuotaMeter, Growth>): ErrorDetail | undefined {
+  #decide(growths: ReadonlyMap<QuotaMeter, Growth>, featureLevel: number): ErrorDetail | undefined {
     for (const [meter, growth] of growths) {
-      const message = violationOf(meter, growth)
+      const message = violationOf(meter, growth, featureLevel)
       if (message === undefined) continue
       const { quota } = meter
       this.#violations.set(quota, { quota, count: (this.#violations.get(quota)?.count ?? 0) + 1, message })
@@ -109,18 +116,22 @@ export function quotaRefusal(message: string): ErrorDetail {
 }
 
 /** Describes how a write would exceed a quota, if it does. It omits the usage, which a writer may not be allowed to see. */
-function violationOf({ quota, bytes, keys }: QuotaMeter, growth: Growth): string | undefined {
+function violationOf(meter: QuotaMeter, growth: Growth, featureLevel: number): string | undefined {
+  const { quota } = meter
+  const grown = { ...growth }
+  addTally(grown, meter)
+  const [before, after] = [chargeOf(meter, quota, featureLevel), chargeOf(grown, quota, featureLevel)]
   const { prefix, maxBytes, maxKeys } = quota
-  const limit = exceeds(keys, growth.keys, maxKeys)
+  const limit = exceeds(before.keys, after.keys, maxKeys)
     ? `${maxKeys} ${maxKeys === 1 ? 'key' : 'keys'}`
-    : exceeds(bytes, growth.bytes, maxBytes)
+    : exceeds(before.bytes, after.bytes, maxBytes)
       ? `${maxBytes} bytes`
       : undefined
   return limit && `quota exceeded: prefix ${quotePrefix(prefix)} is limited to ${limit}`
 }
 
-function exceeds(used: number, added: number, max: number): boolean {
-  return max > 0 && added > 0 && used + added > max
+function exceeds(before: number, after: number, max: number): boolean {
+  return max > 0 && after > before && after > max
 }
 
 function intersection(a: KeyRange, b: KeyRange): KeyRange | undefined {

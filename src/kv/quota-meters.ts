@@ -2,6 +2,7 @@ import type { Quota } from '../wire/access/limits.ts'
 import { isDetailsKey } from '../wire/keys/job-details.ts'
 import { type KeyRange, prefixEnd } from '../wire/keys/range.ts'
 import { keyString } from '../wire/keys/transaction.ts'
+import { Level } from './feature-level.ts'
 import type { LongWork } from './long-work.ts'
 import { partitionPoint } from '../common/binary-search.ts'
 
@@ -11,14 +12,14 @@ interface CountedKeys {
   size(cell: number): number
 }
 
-interface Tally {
+export interface Tally {
   bytes: number
   keys: number
   detailsBytes: number
   detailsKeys: number
 }
 
-const EMPTY: Readonly<Tally> = Object.freeze({ bytes: 0, keys: 0, detailsBytes: 0, detailsKeys: 0 })
+export const EMPTY: Readonly<Tally> = Object.freeze({ bytes: 0, keys: 0, detailsBytes: 0, detailsKeys: 0 })
 
 /** The usage of one quota. */
 export interface QuotaMeter extends Tally {
@@ -83,7 +84,21 @@ export class QuotaMeters {
   }
 }
 
-function addKey(tally: Tally, key: Uint8Array, bytes: number, keys: number): void {
+/** The part of a quota's limit that the details of jobs may take beside it. */
+export function detailsAllowance(limit: number): number {
+  return limit === 0 ? Infinity : Math.floor(limit / 2)
+}
+
+/** What counts against a quota. Details count only as far as they exceed their allowance. */
+export function chargeOf(tally: Tally, quota: Quota, featureLevel: number): Pick<Tally, 'bytes' | 'keys'> {
+  if (featureLevel < Level.Reserves) return tally
+  return {
+    bytes: tally.bytes - Math.min(tally.detailsBytes, detailsAllowance(quota.maxBytes)),
+    keys: tally.keys - Math.min(tally.detailsKeys, detailsAllowance(quota.maxKeys)),
+  }
+}
+
+export function addKey(tally: Tally, key: Uint8Array, bytes: number, keys: number): void {
   tally.bytes += bytes
   tally.keys += keys
   if (!isDetailsKey(key)) return
@@ -91,7 +106,7 @@ function addKey(tally: Tally, key: Uint8Array, bytes: number, keys: number): voi
   tally.detailsKeys += keys
 }
 
-function addTally(tally: Tally, added: Tally): void {
+export function addTally(tally: Tally, added: Tally): void {
   tally.bytes += added.bytes
   tally.keys += added.keys
   tally.detailsBytes += added.detailsBytes

@@ -90,5 +90,5 @@ export function lowMemory(id: NodeId, limitBytes: number, isFull: boolean): Erro
     (isFull
       ? 'Writes are refused until history is compacted or memory is added; reads and deletes still work'
       : 'New keys and leases are refused until keys are deleted or memory is added; reads, overwrites and deletes still work')
-  return { ...refusal('RESOURCE_EXHAUSTED', message), lasting: true }
+  return { ...refusal('RESOURCE_EXHAUSTED', message, isFull ? undefined : 'DATA_BUDGET_USED'), lasting: true }
 }

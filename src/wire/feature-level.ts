@@ -64,9 +64,11 @@ export const Level = Object.freeze({
   Times: 16,
   /** Each node keeps its log in segments. No entry changes, but an older release cannot open such a directory. */
   Segments: 17,
+  /** Locks and jobs have a reserve beyond the lease limit, and the details of jobs an allowance beside each quota. */
+  Reserves: 18,
 })
 
 export type Level = (typeof Level)[keyof typeof Level]
 
 /** The highest level that this version supports. */
-export const NEWEST_LEVEL = Level.Segments
+export const NEWEST_LEVEL = Level.Reserves

@@ -245,7 +245,7 @@ describe("a job's details", () => {
 
   for (const limits of [{ maxKeys: 20 }, { maxBytes: 4000 }])
     for (const way of ['sequence', 'burst'])
-      it(`leave half of ${JSON.stringify(limits)} after a ${way} of failures`, async () => {
+      it(`leave all of ${JSON.stringify(limits)} after a ${way} of failures`, async () => {
         const prefix = `${way}-${Object.keys(limits)[0]}/`
         await setQuota(prefix, limits)
         const calls = []
@@ -255,8 +255,8 @@ describe("a job's details", () => {
         }
         await Promise.all(calls)
         assert.notEqual((await jobs(prefix)).length, 0)
-        // Copies of details, as by an import, are ordinary data.
-        const then = Array.from({ length: 10 }, (_, i) => ({
+        // Beyond the allowance, copies of details, as by an import, are ordinary data.
+        const then = Array.from({ length: 20 }, (_, i) => ({
           put: `${prefix}copy${i}.balsa-job`,
           value: 'x'.repeat(160),
         }))
@@ -264,7 +264,7 @@ describe("a job's details", () => {
       })
 
   for (const [unit, limits] of Object.entries({ keys: { maxKeys: 100 }, bytes: { maxBytes: 20_000 } }))
-    it(`take half of the ${unit} that other keys leave, and no refusal of them counts as a failure`, async () => {
+    it(`take half as many ${unit} beside the quota, and no refusal of them counts as a failure`, async () => {
       const prefix = `shared-${unit}/`
       const fill = (name: string, count: number) =>
         client.putMany(Array.from({ length: count }, (_, i) => [`${prefix}${name}${i}`, 'x'.repeat(180)]))
@@ -278,11 +278,12 @@ describe("a job's details", () => {
       const outcomes = new Set<string>()
       const hooks = { onEnd: ({ outcome }: { outcome: string }) => void outcomes.add(outcome) }
       await using observed = new BalsaClient({ endpoints: [node.clientAddress], hooks })
-      for (let i = 0; i < 15; i++) await assert.rejects(observed.runOnce(`${prefix}job${i}`, fail), /secret/)
+      for (let i = 0; i < 60; i++) await assert.rejects(observed.runOnce(`${prefix}job${i}`, fail), /secret/)
       const listed = (await jobs(prefix)).length
-      assert.ok(listed >= 3 && listed <= 10, `${listed} jobs are listed`)
+      assert.ok(listed >= 25 && listed <= 50, `${listed} jobs are listed`)
       assert.deepEqual([await failures(), [...outcomes]], [before, ['OK']])
-      await fill('b', 10)
+      await fill('b', 20)
+      await assert.rejects(fill('c', 2), { reason: 'QUOTA_EXCEEDED' })
     })
 })
 

@@ -71,8 +71,8 @@ export const JOBS: readonly Mutant[] = [
   },
   {
     name: 'jobs-details-fill-quota',
-    mistake: 'Stored details count only once, so they take all the keys that a quota has left',
-    edits: [{ file: 'src/replica/writes/details-guard.ts', find: ' + usage.detailsKeys', replace: '' }],
+    mistake: 'Details go beyond their allowance, and take the keys that a quota has left',
+    edits: [{ file: 'src/replica/writes/details-guard.ts', find: 'usage.detailsKeys + ', replace: '' }],
     caughtBy: tests('client/once'),
   },
   {

@@ -1,4 +1,5 @@
 import type { ApplyResult, Command, Operation, StateMachine } from '../../../src/kv/types.ts'
+import { Level } from '../../../src/kv/feature-level.ts'
 import { EntryKind, type LogEntry, type LogIndex } from '../../../src/raft/types.ts'
 import { toAccessChange } from '../../../src/wire/access/access-control.ts'
 import { decodeCommand } from '../../../src/wire/log/command.ts'
@@ -42,6 +43,7 @@ export class SimulatedQuotas {
   /** The refused commands, by session and sequence number. */
   readonly #refused = new Set<string>()
   #effects: Effect[] = []
+  #featureLevel = 0
 
   constructor(world: WorldView) {
     this.#world = world
@@ -87,7 +89,10 @@ export class SimulatedQuotas {
 
   /** Call whenever any node has applied an entry, after the ledger has seen it. */
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine): void {
-    if (entry.index === this.#expected.length) this.#advance(entry, result)
+    if (entry.index === this.#expected.length) {
+      this.#featureLevel = machine.featureLevel
+      this.#advance(entry, result)
+    }
     const found = machine.quotas.map(({ quota, ...usage }) => describe(quota, usage)).join()
     const expected = this.#expected[entry.index]
     if (found !== expected)
@@ -179,12 +184,21 @@ export class SimulatedQuotas {
 
   #usageOf(prefix: string, effects: readonly Effect[] = []): Usage {
     const usage = { bytes: 0, keys: 0 }
+    const details = { bytes: 0, keys: 0 }
     for (const [key, value] of new Map([...this.#values, ...effects])) {
       if (value === undefined || !key.startsWith(prefix)) continue
-      usage.bytes += key.length + value.length
-      usage.keys++
+      const part = this.#featureLevel >= Level.Reserves && /.\.balsa-job$/.test(key) ? details : usage
+      part.bytes += key.length + value.length
+      part.keys++
     }
-    return usage
+    // By the manual, details are free up to half of the quota.
+    const { maxBytes = 0, maxKeys = 0 } = this.#quotas.get(prefix)?.quota ?? {}
+    const excess = (used: number, max: number): number =>
+      max === 0 ? 0 : Math.max(0, used - Math.floor(max / 2))
+    return {
+      bytes: usage.bytes + excess(details.bytes, maxBytes),
+      keys: usage.keys + excess(details.keys, maxKeys),
+    }
   }
 }
 

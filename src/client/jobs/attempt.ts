@@ -1,6 +1,6 @@
 import { inspect } from 'node:util'
 import { timeOfDay, type Timer } from '../../common/clock.ts'
-import { BalsaError, diagnosisOf, isRateLimited, ResourceExhaustedError } from '../../common/errors.ts'
+import { BalsaError, isRateLimited, ResourceExhaustedError } from '../../common/errors.ts'
 import {
   detailsIn,
   detailsKey,
@@ -24,6 +24,7 @@ import {
   failureTransaction,
   type FinalDetails,
   heldIn,
+  needsReserve,
   recordTransaction,
   refusesOnlyDetails,
   spareMsOf,
@@ -86,8 +87,8 @@ export class Attempt {
   }
 
   /**
-   * Resolves to false if the job is done. Otherwise, writes its details. The record will share their lease, so a cluster
-   * that is out of leases, disk space or memory refuses the job now, and not after it has run.
+   * Resolves to false if the job is done. Otherwise, writes its details, whose lease the record will share. A cluster
+   * that is out of disk space refuses the job now, and not after it has run.
    *
    * @param hasDetails false to only check the record
    * @param known the present details, if the caller has seen them and no record while it held the locks
@@ -138,7 +139,8 @@ export class Attempt {
       else for (const lock of this.#missingLocks(outcome)) lock.lose(keyGoneError(lock.key))
       return outcome.succeeded
     } catch (err) {
-      if (!(err instanceof BalsaError && refusesOnlyDetails(err))) throw limitBehind(err) ?? err
+      if (!(err instanceof BalsaError && (refusesOnlyDetails(err) || needsReserve(err))))
+        throw limitBehind(err) ?? err
       reporter.log('warn', { job: this.#id, err }, DETAILS_REFUSED)
       return true
     }
@@ -202,7 +204,11 @@ export class Attempt {
         if (!(error instanceof BalsaError)) throw error
         const refusal = error.cause instanceof BalsaError && error.outcomeUnknown ? error.cause : error
         if (refusal.reason === 'LEASE_NOT_FOUND') leaseId = undefined
-        else if (details !== undefined && refusesOnlyDetails(refusal)) details = undefined
+        else if (
+          details !== undefined &&
+          (refusesOnlyDetails(refusal) || refusal.diagnosis === 'DATA_BUDGET_USED')
+        )
+          details = undefined
         else if (refusal.diagnosis === 'TOO_MANY_LEASES' && this.#locks[0]!.hasLease)
           await pause(runtime, RECORD_PAUSE_MS)
         else if (!isOutage(error) || !this.#locks[0]!.hasLease) throw error
@@ -231,7 +237,7 @@ export class Attempt {
     for (const lock of this.#locks) lock.keepUntil(retrying)
   }
 
-  /** Renews a lease, or grants one if there is none. Like a lock's, it can then come from the cluster's reserve. */
+  /** Renews a lease, or grants one if there is none. It replaces the lock's, so it may use all of the cluster's reserve. */
   async #freshLease(leaseId: bigint | undefined, extraMs: number): Promise<bigint | undefined> {
     const { requests, timeoutMs } = this.#deps
     if (this.#job.rememberMs === Infinity) return undefined
@@ -239,7 +245,7 @@ export class Attempt {
       if (leaseId === undefined) {
         const ttlMs = Math.min(this.#job.rememberMs + extraMs, Number.MAX_SAFE_INTEGER)
         requests.write(
-          { type: 'grantLease', lease: 0n, ttlMs },
+          { type: 'grantLease', lease: 0n, ttlMs, reserve: 'lock' },
           paced({ timeoutMs }),
           ({ lease }) => resolve(lease),
           reject,
@@ -310,9 +316,8 @@ export function newDetails(
   return nextDetails(start, token, lease, earlier)
 }
 
-/** The refusal at the lease limit, or one that a write got until its timeout. That is no outage to wait out. */
+/** The refusal that a write got until its timeout. That is no outage to wait out. */
 export function limitBehind(error: unknown): BalsaError | undefined {
-  if (diagnosisOf(error) === 'TOO_MANY_LEASES') return error as BalsaError
   const { cause } = error as Error
   return cause instanceof ResourceExhaustedError && !isRateLimited(cause) ? cause : undefined
 }

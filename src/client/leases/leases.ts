@@ -1,5 +1,6 @@
 import type { Clock, Timer } from '../../common/clock.ts'
 import { AbortedError, type BalsaError, InvalidArgumentError, TimeoutError } from '../../common/errors.ts'
+import type { ReserveUse } from '../../wire/commands/grant-lease.ts'
 import { type LeaseOwner, type LeaseStatus, LONG_LEASE_MS } from '../../wire/keys/leases.ts'
 import { MAX_REQUEST_ITEMS } from '../../wire/keys/reads.ts'
 import { type CallOptions, checkCount, checkObject } from '../calls/arguments.ts'
@@ -193,7 +194,12 @@ export class LeaseHolder {
    * Like `grant`, with an id that the caller may use before the response arrives. The lease can then have a key even if
    * this fails, so it is revoked in that case.
    */
-  grantAs(id: bigint, { ttlMs, ...options }: LeaseTerms & CallOptions, owner?: LeaseOwner): Promise<Lease> {
+  grantAs(
+    id: bigint,
+    { ttlMs, ...options }: LeaseTerms & CallOptions,
+    reserve: ReserveUse,
+    owner?: LeaseOwner,
+  ): Promise<Lease> {
     return promiseOf('lease', undefined, (resolve, reject) => {
       const held = { ...heldLease(id, ttlMs, currentMoment(this.#clock)), revocation: paced({}) }
       // Under a rate limit, the grant may wait in this client for longer than the TTL.
@@ -212,7 +218,7 @@ export class LeaseHolder {
         if (error.outcomeUnknown) this.#revoke(held, error.message).catch(() => {})
       }
       this.#requests.write(
-        { type: 'grantLease', lease: id, ttlMs, ...(owner && { owner }) },
+        { type: 'grantLease', lease: id, ttlMs, reserve, ...(owner && { owner }) },
         paced({ ...options, failFast: false }),
         complete,
         fail,

@@ -6,6 +6,7 @@ import type { Operation, StateMachine, IndexUsage } from '../../kv/types.ts'
 import type { NodeId } from '../../raft/types.ts'
 import { MIB } from '../../common/units.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
+import { RESERVE_SHARES, reserveUseOf } from '../../coordination/reserve.ts'
 import { lowMemory } from '../refusals.ts'
 import { growsIndex } from '../../kv/commands/admission.ts'
 
@@ -14,6 +15,9 @@ const WARNING_RATIO = 0.8
 
 /** A condition clears at this fraction of the level that triggered it, so that a node near its limit does not flap. */
 const RESUME_RATIO = 0.95
+
+/** Writes that were admitted before memory became low are taken to be applied after this many checks. */
+const SETTLING_CHECKS = 10
 
 /** The memory that a node is told it needs is a multiple of this. */
 const ADVICE_STEP_BYTES = 64 * MIB
@@ -63,6 +67,10 @@ export class MemoryGauge {
   status: MemoryStatus
   /** True if history has used up its reserve, so that even overwrites are unsafe. */
   #isFull = false
+  /** The size at which data has stopped. The reserve begins there, because a large write overshoots the budget. */
+  #dataBytes = 0
+  #lowChecks = 0
+  #usedReserveShare = 0
   #hasWarned = false
   #failed: ((error: ConfigurationError) => void) | undefined
 
@@ -84,6 +92,9 @@ export class MemoryGauge {
     const isLow = usedRatio >= (wasLow ? RESUME_RATIO : 1)
     this.#isFull = totalRatio >= (this.#isFull ? RESUME_RATIO : 1)
     this.status = { node, limitBytes, usedRatio, isLow }
+    this.#lowChecks = isLow ? this.#lowChecks + 1 : 0
+    if (this.#lowChecks <= SETTLING_CHECKS || liveBytes < this.#dataBytes) this.#dataBytes = liveBytes
+    this.#usedReserveShare = (liveBytes - this.#dataBytes) / indexBudgetsFor(limitBytes).reserveBytes
     if (!this.#deps.isVoter(this.#deps.id)) this.#checkLearner(totalBytes)
 
     const fields = { member: node, limitBytes, liveBytes, totalBytes }
@@ -136,18 +147,21 @@ export class MemoryGauge {
   /**
    * Returns the error for a write that needs space, or undefined if it is allowed.
    *
-   * @param operation undefined for a standby's copy of its source's changes. Those may use the reserve, because the
+   * @param operation undefined for a standby's copy of its source's changes. Those may use the room for history, because the
    *   source stops a little later than the standby, and the deletes that free memory come after them.
    */
   refusal(operation: Operation | undefined): ErrorDetail | undefined {
     const { isLow, node, limitBytes } = this.status
     if (!isLow) return undefined
-    const isSafe = !this.#isFull && (operation === undefined || !this.#growsIndex(operation))
+    const isSafe = !this.#isFull && (operation === undefined || this.#fits(operation))
     return isSafe ? undefined : lowMemory(node, limitBytes, this.#isFull)
   }
 
-  #growsIndex(operation: Operation): boolean {
-    return growsIndex(operation, (key) => this.#isNewKey(key))
+  #fits(operation: Operation): boolean {
+    const isNewKey = (key: Uint8Array): boolean => this.#isNewKey(key)
+    if (!growsIndex(operation, isNewKey)) return true
+    const use = reserveUseOf(operation, isNewKey)
+    return use !== undefined && this.#usedReserveShare < RESERVE_SHARES[use]
   }
 
   /** Uses only the index, because `get` would read the value from disk. */

@@ -2,7 +2,8 @@ import type { Clock } from '../../common/clock.ts'
 import { DEFAULT_REMEMBER_MS } from '../../coordination/job-record.ts'
 import { quotePrefix } from '../../kv/limit-changes.ts'
 import { quotaRefusal } from '../../kv/quota-guard.ts'
-import { startsWith } from '../../kv/quota-meters.ts'
+import { Level } from '../../kv/feature-level.ts'
+import { detailsAllowance, startsWith } from '../../kv/quota-meters.ts'
 import type { MeteredQuota, StateMachine } from '../../kv/types.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { optionalDetailsIn } from '../../coordination/job-transactions.ts'
@@ -16,7 +17,8 @@ type Size = Pick<QuotaUsage, 'keys' | 'bytes'>
 
 const NO_SIZE: Size = Object.freeze({ keys: 0, bytes: 0 })
 
-/** The charge for a new job with a short id. */
+/** The charge for a new job with a short id, with and without an allowance. */
+const TYPICAL_DETAILS: Size = Object.freeze({ keys: 1, bytes: 256 })
 const TYPICAL_CHARGE: Size = Object.freeze({ keys: 3, bytes: 512 })
 
 /** The charge for a write that was admitted, but is not yet part of the usage of its quotas. */
@@ -26,9 +28,10 @@ interface Reservation extends Size {
 }
 
 /**
- * Lets the details of jobs take at most half of the room that other keys leave in a quota. That is the same as
- * charging them twice. Callers go on without details after a refusal. It is decided ahead of the log, so replicas need
- * not agree on the rule.
+ * Keeps the details of jobs within their allowance beside a quota. Below `Level.Reserves`, they are part of the quota, and
+ * may take half of the room that other keys leave. That is the same as charging them twice.
+ *
+ * Callers go on without details after a refusal. It is decided ahead of the log, so replicas need not agree on the rule.
  */
 export class DetailsGuard {
   readonly #clock: Clock
@@ -49,7 +52,9 @@ export class DetailsGuard {
   prefixesLackingDetails(machine: StateMachine): Uint8Array[] {
     const since = this.#clock.now() - DEFAULT_REMEMBER_MS
     for (const [prefix, at] of this.#refusedAt) if (at < since) this.#refusedAt.delete(prefix)
-    const full = machine.quotas.filter((usage) => !fits(usage, NO_SIZE, TYPICAL_CHARGE))
+    const hasAllowance = machine.featureLevel >= Level.Reserves
+    const charge = hasAllowance ? TYPICAL_DETAILS : TYPICAL_CHARGE
+    const full = machine.quotas.filter((usage) => !fits(usage, NO_SIZE, charge, hasAllowance))
     const refused = [...this.#refusedAt.keys()].map((prefix) => Buffer.from(prefix, 'latin1'))
     return [...full.map(({ quota }) => quota.prefix), ...refused]
   }
@@ -68,13 +73,16 @@ export class DetailsGuard {
     if (growthOf([put], machine).bytes <= 0) return undefined
     // A claim also puts the keys of locks.
     const others = transaction.then.flatMap((step) => (step.type === 'put' && step !== put ? step : []))
-    const charge = growthOf([put, put, ...others], machine)
+    const hasAllowance = machine.featureLevel >= Level.Reserves
+    const charge = growthOf(hasAllowance ? [put] : [put, put, ...others], machine)
     this.#releaseEnded(machine.applied.index, waiting)
     const usages = machine.quotas.filter(({ quota }) => startsWith(put.key, quota.prefix))
-    const tight = usages.find((usage) => !fits(usage, this.#reserved.get(usage.quota) ?? NO_SIZE, charge))
+    const tight = usages.find(
+      (usage) => !fits(usage, this.#reserved.get(usage.quota) ?? NO_SIZE, charge, hasAllowance),
+    )
     if (tight !== undefined) {
       this.#refusedAt.set(keyString(tight.quota.prefix), this.#clock.now())
-      return detailsRefusal(tight.quota)
+      return detailsRefusal(tight.quota, hasAllowance)
     }
     const reservation = { request, quotas: usages.map(({ quota }) => quota), ...charge }
     this.#reservations.push(reservation)
@@ -107,15 +115,21 @@ function growthOf(puts: readonly Pick<KeyEntry, 'key' | 'value'>[], machine: Sta
   return growth
 }
 
-function fits(usage: MeteredQuota, reserved: Size, charge: Size): boolean {
+function fits(usage: MeteredQuota, reserved: Size, charge: Size, hasAllowance: boolean): boolean {
   const { mode, maxKeys, maxBytes } = usage.quota
-  const keys = usage.keys + usage.detailsKeys + reserved.keys + charge.keys
-  const bytes = usage.bytes + usage.detailsBytes + reserved.bytes + charge.bytes
-  const exceeds = (maxKeys > 0 && charge.keys > 0 && keys > maxKeys) || (maxBytes > 0 && bytes > maxBytes)
-  return mode !== 'enforce' || !exceeds
+  const exceeds = (details: number, all: number, max: number): boolean =>
+    max > 0 && (hasAllowance ? details > detailsAllowance(max) : details + all > max)
+  return (
+    mode !== 'enforce' ||
+    !(
+      (charge.keys > 0 && exceeds(usage.detailsKeys + reserved.keys + charge.keys, usage.keys, maxKeys)) ||
+      exceeds(usage.detailsBytes + reserved.bytes + charge.bytes, usage.bytes, maxBytes)
+    )
+  )
 }
 
-function detailsRefusal({ prefix }: Quota): ErrorDetail {
-  const cause = `details may take only half of the room that other keys leave under ${quotePrefix(prefix)}`
+function detailsRefusal({ prefix }: Quota, hasAllowance: boolean): ErrorDetail {
+  const room = hasAllowance ? 'as much as the quota on' : 'of the room that other keys leave under'
+  const cause = `details may take only half ${room} ${quotePrefix(prefix)}`
   return { ...quotaRefusal(`no room for a job's details: ${cause}`), diagnosis: 'DETAILS_DROPPED' }
 }

@@ -1,4 +1,12 @@
-import { type Codec, message, optional, uint } from '../encoding/codec.ts'
+import {
+  type Codec,
+  type FieldType,
+  message,
+  optional,
+  stringEnum,
+  uint,
+  unlessZero,
+} from '../encoding/codec.ts'
 import { Level } from '../feature-level.ts'
 import { type LeaseOwner, leaseId, leaseOwner } from '../keys/leases.ts'
 import { type LeveledFields, leveled } from '../encoding/leveled.ts'
@@ -6,12 +14,20 @@ import type { CommandResult } from '../keys/results.ts'
 import { commandRequest } from '../unary/header.ts'
 import type { CommandDefinition } from './definition.ts'
 
+/** What a lease that may come from the reserve is for. See coordination/reserve.ts. */
+export type ReserveUse = 'lock' | 'job'
+
+const reserveUse = unlessZero(stringEnum(['none', 'lock', 'job'], () => 'none')) as FieldType<
+  ReserveUse | undefined
+>
+
 export interface GrantLeaseOperation {
   readonly type: 'grantLease'
   /** 0n: the store chooses an id. */
   readonly lease: bigint
   readonly ttlMs: number
   readonly owner?: LeaseOwner | undefined
+  readonly reserve?: ReserveUse | undefined
 }
 
 const GRANT_LEASE: LeveledFields<GrantLeaseOperation> = {
@@ -20,6 +36,8 @@ const GRANT_LEASE: LeveledFields<GrantLeaseOperation> = {
   ttlMs: [2, uint, Level.First],
   // Only for display, so a node that skips it does not diverge, and locks work during an upgrade.
   owner: [3, optional(leaseOwner), Level.First],
+  // No node acts on it below `Level.Reserves`, so clients need not know the level.
+  reserve: [4, reserveUse, Level.First],
 }
 
 export const grantLeaseRequest = commandRequest<GrantLeaseOperation>(GRANT_LEASE, 3)

@@ -69,19 +69,18 @@ describe('a lock whose response is delayed', () => {
 })
 
 describe('a job', () => {
-  for (const reservedLeases of [0, 10])
-    it(`is refused before it starts at the lease limit, with a reserve of ${reservedLeases}`, () =>
-      outsidePromises(() => {
-        const calm = startCluster(1, { ...KV_LIMITS, maxLeases: 3, reservedLeases })
-        const client = calm.client('a')
-        const useLease = (key: string) => client.put(key, '', { ttlMs: 600_000 })
-        assert.equal(calm.waitFor(client.runOnce('last', () => useLease('a'))).ran, true)
-        calm.waitFor(useLease('b'))
-        assert.throws(() => calm.waitFor(client.runOnce('next', () => assert.fail())), {
-          code: 'RESOURCE_EXHAUSTED',
-        })
-        assert.equal(calm.waitFor(client.runOnce('last', () => assert.fail())).ran, false)
-      }))
+  it('is refused before it starts at the lease limit, but skipped if it is done', () =>
+    outsidePromises(() => {
+      const calm = startCluster(1, { ...KV_LIMITS, maxLeases: 3, reservedLeases: 0, lockLeases: 0 })
+      const client = calm.client('a')
+      const useLease = (key: string) => client.put(key, '', { ttlMs: 600_000 })
+      assert.equal(calm.waitFor(client.runOnce('last', () => useLease('a'))).ran, true)
+      calm.waitFor(useLease('b'))
+      assert.throws(() => calm.waitFor(client.runOnce('next', () => assert.fail())), {
+        code: 'RESOURCE_EXHAUSTED',
+      })
+      assert.equal(calm.waitFor(client.runOnce('last', () => assert.fail())).ran, false)
+    }))
 
   for (const taskMs of [900, 3000])
     it(`is remembered from the end of a task of ${taskMs} ms`, () =>

@@ -129,7 +129,8 @@ class Attempt {
     if (rememberMs === Infinity) return undefined
     if (lease && (await this.#store.hasLease(lease, this.#caller, { renew: true }))) return lease
     const ttlMs = Math.min(rememberMs + extraMs, Number.MAX_SAFE_INTEGER)
-    return (await this.#store.write({ type: 'grantLease', lease: 0n, ttlMs }, this.#caller)).lease
+    return (await this.#store.write({ type: 'grantLease', lease: 0n, ttlMs, reserve: 'lock' }, this.#caller))
+      .lease
   }
 
   #release(...notes: Transaction[]): Promise<Branch> {

@@ -11,6 +11,7 @@ import {
   detailsEntryIn,
   hasNoRecord,
   JOB_LOCK_VALUE,
+  needsReserve,
   STARTED_LOCK_VALUE,
   startTransaction,
 } from '../../../coordination/job-transactions.ts'
@@ -32,7 +33,7 @@ import type { BlockingCaller } from '../../queue/blocking-caller.ts'
 import type { Outcome } from '../../queue/host.ts'
 import { type Job, jobOf, skipDetails } from './job.ts'
 import { lostPlace, takeTurn } from './lock.ts'
-import { invalidCall, type LockStore } from './store.ts'
+import { CallError, invalidCall, type LockStore } from './store.ts'
 
 const WAITING = Buffer.from(JOB_LOCK_VALUE)
 const STARTED = Buffer.from(STARTED_LOCK_VALUE)
@@ -188,7 +189,12 @@ class JobStart {
       earlier,
     )
     const start = startTransaction(this.#job, locks, details, previous?.modRevision ?? 0)
-    return this.#markStarted(start).catch(skipDetails)
+    return this.#markStarted(start).catch(async (error: unknown) => {
+      if (!(error instanceof CallError && needsReserve(error.detail))) return skipDetails(error)
+      // The caller chose its own lease, so only a grant shows whether the reserve has room for a record.
+      await this.#store.write({ type: 'grantLease', lease: 0n, ttlMs: 1, reserve: 'job' }, this.#caller)
+      return undefined
+    })
   }
 
   /** This cannot be undone: from then on, a retry is told to run without a write that would reveal it. */

@@ -136,7 +136,7 @@ describe('maxHoldMs', () => {
 
 describe('at the lease limit', () => {
   const fullCluster = () => {
-    const calm = startCluster(1, { ...KV_LIMITS, maxLeases: 2, reservedLeases: 0 })
+    const calm = startCluster(1, { ...KV_LIMITS, maxLeases: 2, reservedLeases: 0, lockLeases: 0 })
     const client = calm.client('a')
     return { calm, client, useLease: (key: string) => client.put(key, '', { ttlMs: 3000 }) }
   }
@@ -154,5 +154,24 @@ describe('at the lease limit', () => {
     const job = new Outcome(client.runOnce('work', () => useLease('a'), { details: false }))
     calm.advance(4000)
     assert.equal(job.value?.ran, true)
+  })
+})
+
+describe('the reserve of leases', () => {
+  test('runs locks, elections and jobs when data has the rest, and keeps half of it from records', () => {
+    const calm = startCluster(1, { ...KV_LIMITS, maxLeases: 2, reservedLeases: 1, lockLeases: 8 })
+    const client = calm.client('a')
+    const grant = () => calm.waitFor(client.lease({ ttlMs: 600_000 }))
+    const run = (id: number, task = () => {}) => {
+      calm.advance(100)
+      return calm.waitFor(client.runOnce(`job/${id}`, task, { details: id % 2 === 0 })).ran
+    }
+    for (let i = 0; i < 3; i++) grant()
+    assert.throws(grant, { code: 'RESOURCE_EXHAUSTED' })
+    for (let id = 0; id < 4; id++) assert.deepEqual([run(id), run(id, assert.fail)], [true, false])
+    for (const id of [4, 5]) assert.throws(() => run(id, assert.fail), { code: 'RESOURCE_EXHAUSTED' })
+    for (const name of ['a', 'b', 'c']) calm.waitFor(client.lock(name))
+    calm.waitFor(client.elect('leader'))
+    assert.throws(() => calm.waitFor(client.lock('d')), { code: 'RESOURCE_EXHAUSTED' })
   })
 })
