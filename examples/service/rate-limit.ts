@@ -1,8 +1,11 @@
+import { randomUUID } from 'node:crypto'
 import { type BalsaClient, OutOfBoundsError } from 'balsa-client'
 import type { ClientRateLimitInfo, Options, Store } from 'express-rate-limit'
 
 /** A store for express-rate-limit that all instances share. It counts in fixed windows, with one write per request. */
 export class RateLimitStore implements Store {
+  /** Not part of any key. Without it, express-rate-limit reports two limiters on a route as one that counts twice. */
+  readonly prefix = randomUUID()
   readonly #counters: BalsaClient
   #windowMs = 60_000
 
@@ -13,6 +16,12 @@ export class RateLimitStore implements Store {
 
   init({ windowMs }: Options): void {
     this.#windowMs = windowMs
+  }
+
+  async get(key: string): Promise<ClientRateLimitInfo | undefined> {
+    const { counter, resetTime } = this.#windowOf(key)
+    const entry = await this.#counters.get(counter)
+    return entry && { totalHits: Number(entry.text()), resetTime }
   }
 
   async increment(key: string): Promise<ClientRateLimitInfo> {
@@ -29,6 +38,10 @@ export class RateLimitStore implements Store {
 
   async resetKey(key: string): Promise<void> {
     await this.#counters.delete(this.#windowOf(key).counter)
+  }
+
+  async resetAll(): Promise<void> {
+    await this.#counters.deleteInBatches({ prefix: '' })
   }
 
   #windowOf(key: string): { counter: string; resetTime: Date } {
