@@ -171,8 +171,11 @@ function contentOf({ cookie, ...data }: SessionData): string {
   return JSON.stringify([data, { ...attributes, expires: 0, originalMaxAge: lifetimeOf(cookie) }])
 }
 
-function report<Result>(done: Callback<NonNullable<Result>> | undefined, work: () => Promise<Result>): void {
-  work().then(
+function report<Result>(
+  done: Callback<NonNullable<Result>> | undefined,
+  action: () => Promise<Result>,
+): void {
+  action().then(
     (result) => done?.(undefined, result ?? undefined),
     (error: unknown) => done?.(error),
   )

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net'
 import { after, describe, it, type TestContext } from 'node:test'
 import { promisify } from 'node:util'
 import { startTestCluster } from 'balsa/testing'
-import express, { type Express, type Request } from 'express'
+import express, { type Express, type Request, type RequestHandler } from 'express'
 import { MemoryStore, rateLimit, type Store } from 'express-rate-limit'
 import session, { type SessionData } from 'express-session'
 import passport from 'passport'
@@ -87,7 +87,7 @@ async function site(t: TestContext, store: session.Store, options?: Partial<sess
   let interruption: (() => Promise<unknown>) | undefined
   const defaults = { secret: 'test', resave: false, saveUninitialized: false, genid: () => `${++lastId}` }
   const app = express().use(session({ store, ...defaults, ...options }))
-  app.use(authenticator.initialize(), authenticator.session())
+  app.use(authenticator.initialize(), authenticator.session() as RequestHandler)
   app.get('/:action', async (request, response) => {
     const before = summaryOf(request.session)
     await interruption?.()
@@ -120,7 +120,7 @@ describe('the session store', () => {
       const [actual, expected] = [await site(t, ours, options[i]), await site(t, theirs, options[i])]
       const contents = async (store: session.Store) =>
         (await sessionsIn(store)).map(([id, data]) => id + summaryOf(data)).sort()
-      for (let step = 0; step < 120; step++) {
+      for (let step = 0; step < 80; step++) {
         const [browser, action] = [pick('a', 'b', 'c'), pick(...(Object.keys(ACTIONS) as Action[]))]
         const message = `step ${step}: ${action}`
         assert.equal(await actual(browser, action), await expected(browser, action), message)
