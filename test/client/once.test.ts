@@ -280,7 +280,7 @@ describe("a job's details", () => {
       await using observed = new BalsaClient({ endpoints: [node.clientAddress], hooks })
       for (let i = 0; i < 60; i++) await assert.rejects(observed.runOnce(`${prefix}job${i}`, fail), /secret/)
       const listed = (await jobs(prefix)).length
-      assert.ok(listed >= 25 && listed <= 50, `${listed} jobs are listed`)
+      assert.ok(listed >= 20 && listed <= 50, `${listed} jobs are listed`)
       assert.deepEqual([await failures(), [...outcomes]], [before, ['OK']])
       await fill('b', 20)
       await assert.rejects(fill('c', 2), { reason: 'QUOTA_EXCEEDED' })

@@ -163,7 +163,7 @@ describe('the checksum of an operation', () => {
         if (operationChecksum(variant as Operation) === operationChecksum(operation)) ignored.add(field)
     }
     const ofAccessChanges = ['force', 'password', 'quota', 'rateLimit', 'token', 'tokens']
-    assert.deepEqual(ignored, new Set(['maxAnswerBytes', 'owner', ...ofAccessChanges]))
+    assert.deepEqual(ignored, new Set(['maxAnswerBytes', 'owner', 'reserve', ...ofAccessChanges]))
   })
 
   it('never changes, because nodes of different releases must agree on it', () => {

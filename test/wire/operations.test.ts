@@ -182,7 +182,9 @@ function* samples(message: string, outer: readonly string[] = []): Iterable<Samp
       for (const sample of samples(inner, [...outer, message]))
         yield { ...sample, bytes: set(sample.bytes), ...(sample.without && { without: set(sample.without) }) }
     } else if (type === 'TYPE_ENUM') {
-      for (const value of protoType(typeName).value) yield { path, bytes: set(value.number), shows: property }
+      // RESERVE_USE_NONE is decoded as an absent field.
+      for (const value of protoType(typeName).value.slice(name === 'reserve' ? 1 : 0))
+        yield { path, bytes: set(value.number), shows: property }
     } else if (type === 'TYPE_BOOL') {
       yield { path, bytes: set(1), shows: name === 'absent' ? '"absent"' : `${property}true` }
     } else if (type === 'TYPE_UINT64') yield { path, bytes: set(77), shows: `${property}77` }

@@ -49,8 +49,8 @@ export const GUARDS: readonly Mutant[] = [
       },
       {
         file: 'src/replica/health/memory.ts',
-        find: `(operation === undefined || !this.#growsIndex(operation))`,
-        replace: `operation !== undefined && !this.#growsIndex(operation)`,
+        find: `(operation === undefined || this.#fits(operation))`,
+        replace: `operation !== undefined && this.#fits(operation)`,
       },
     ],
     caughtBy: swarm('standby', 'low-memory'),

@@ -149,8 +149,9 @@ export const JOBS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/client/locks/locks.ts',
-        find: 'anyOf(this.#ended.signal, this.#stopped.signal, stopSignal)',
-        replace: 'anyOf(this.#ended.signal, this.#stopped.signal, stopSignal && undefined)',
+        find: 'anyOf(this.#ended.signal, this.#stopped.signal, this.#overdue.signal, stopSignal)',
+        replace:
+          'anyOf(this.#ended.signal, this.#stopped.signal, this.#overdue.signal, stopSignal && undefined)',
       },
     ],
     caughtBy: swarm('jobs'),

@@ -58,6 +58,32 @@ describe('the memory guard', () => {
     assert.equal(messages.length, 3)
   })
 
+  it('keeps a reserve for locks beyond where the data stopped, and half of it for jobs', async () => {
+    const { use, refusal } = await guarded(256 * MIB)
+    const grant = { type: 'grantLease', lease: 0x1fn, ttlMs: 1000 } as const
+    const transaction = (...then: object[]) =>
+      ({ type: 'transaction', conditions: [], then, otherwise: [] }) as unknown as Operation
+    const join = { ...put('report/1f'), lease: 0x1fn }
+    const operations: Record<string, Operation> = {
+      lock: { ...grant, reserve: 'lock' },
+      job: { ...grant, reserve: 'job' },
+      join: transaction(join),
+      record: transaction(put('report/done'), { type: 'delete' }),
+      lease: grant,
+      data: transaction(join, { ...put('other'), lease: 0x1fn }),
+    }
+    const allowed = () => Object.keys(operations).filter((name) => refusal(operations[name]) === undefined)
+    const overshot = SMALL.liveBytes + 2 * SMALL.reserveBytes
+    for (let i = 0; i < 20; i++) await use(overshot)
+    assert.deepEqual(allowed(), ['lock', 'job', 'join', 'record'])
+    await use(overshot + 0.6 * SMALL.reserveBytes)
+    assert.deepEqual(allowed(), ['lock', 'join', 'record'])
+    await use(overshot + SMALL.reserveBytes)
+    assert.deepEqual(allowed(), [])
+    await use(overshot, SMALL.totalBytes)
+    assert.deepEqual(allowed(), [])
+  })
+
   it('refuses overwrites too once history has filled the rest', async () => {
     const { use, refusal } = await guarded(256 * MIB)
     await use(1, SMALL.totalBytes)
