@@ -1,7 +1,8 @@
 // Tells the holders of a lock from its waiters, for the command line and the console. Nodes list only queues.
 import { InvalidArgumentError } from '../common/errors.ts'
 import { STARTED_LOCK_VALUE } from './job-transactions.ts'
-import { isSharedValue, type LockMode, permitsIn } from './lock-queue.ts'
+import { isSharedValue } from '../wire/keys/shared-lock.ts'
+import { type LockMode, permitsIn } from './lock-queue.ts'
 import {
   type Contender,
   type LocksRequest,

@@ -1,3 +1,5 @@
+import { isSharedValue, SHARED_VALUE } from '../wire/keys/shared-lock.ts'
+
 /** The number of keys, or revisions, covered by a waiter's first read. */
 const FIRST_SPAN = 8
 
@@ -6,9 +8,6 @@ export const MAX_PERMITS = 1000
 
 /** The number of permits depends only on this many bytes of a value. */
 export const MAX_PERMITS_BYTES = 32
-
-/** The value of a reader's key. Clients that do not know it see a plain lock, and wait for it as for any holder. */
-export const SHARED_VALUE = 'balsa:shared'
 
 export type LockMode = 'exclusive' | 'shared'
 
@@ -80,10 +79,6 @@ export function permitsIn(value: Uint8Array): number {
   return Number(
     /^permits=([1-9]\d*)$/.exec(String.fromCharCode(...value.subarray(0, MAX_PERMITS_BYTES)))?.[1] ?? 1,
   )
-}
-
-export function isSharedValue(value: Uint8Array): boolean {
-  return value.length === SHARED_VALUE.length && String.fromCharCode(...value) === SHARED_VALUE
 }
 
 /** Readers ignore each other. */

@@ -6,12 +6,6 @@ import type { Step, Transaction } from '../wire/types.ts'
 import { isRecordKey } from './job-record.ts'
 import { waiterKey } from './lock-transactions.ts'
 
-/**
- * The share of a reserve up to which each use is granted a lease. A job leaves a record behind, so jobs stop starting
- * while there is still room for locks, and for the records of the jobs that are running.
- */
-export const RESERVE_SHARES: Readonly<Record<ReserveUse, number>> = Object.freeze({ job: 0.5, lock: 1 })
-
 /** The use for which an operation may take from the reserve, or undefined if it adds data. */
 export function reserveUseOf(
   operation: Operation,
@@ -20,9 +14,7 @@ export function reserveUseOf(
   if (operation.type === 'grantLease') return operation.reserve
   if (operation.type !== 'transaction' || operation.etcdRules) return undefined
   const steps = stepsOf(operation)
-  const newPuts = steps.filter(
-    (step) => (step.type === 'put' || step.type === 'increment') && isNewKey(step.key),
-  )
+  const newPuts = steps.filter((step) => step.type === 'put' && isNewKey(step.key))
   if (steps.some((step) => 'ttlMs' in step && step.ttlMs)) return undefined
   // A record takes the place of its job's lock.
   const releases = steps.some(({ type }) => type === 'delete')

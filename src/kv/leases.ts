@@ -1,5 +1,4 @@
-import { RESERVE_SHARES } from '../coordination/reserve.ts'
-import type { ReserveUse } from '../wire/commands/grant-lease.ts'
+import { RESERVE_SHARES, type ReserveUse } from '../wire/commands/grant-lease.ts'
 import { Level } from './feature-level.ts'
 import { prefixBytes, Prefix, damaged, readRecord, sealedRecord } from './layout.ts'
 import type { KvLimits } from './limits.ts'

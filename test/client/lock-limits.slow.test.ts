@@ -24,7 +24,7 @@ function setUp() {
   return { calm, sleep, client: calm.client('a'), other: calm.client('b') }
 }
 
-const test = (name: string, body: () => void) => it(name, () => outsidePromises(body))
+const test = (name: string, body: () => void) => void it(name, () => outsidePromises(body))
 
 for (const [name, call] of Object.entries(CALLS)) {
   describe(`${name} with maxHoldMs`, () => {

@@ -107,9 +107,9 @@ describe('a lock', () => {
   it('does not overwrite data that has the key of its lease', async (t) => {
     const { leases } = depsOf(client)
     const grant = leases.grantAs.bind(leases)
-    t.mock.method(leases, 'grantAs').mock.mockImplementationOnce((id, terms) => {
+    t.mock.method(leases, 'grantAs').mock.mockImplementationOnce((id, ...rest) => {
       void client.put(`taken/${id.toString(16)}`, 'data')
-      return grant(id, terms)
+      return grant(id, ...rest)
     })
     await client.lock('taken', () => {})
     assert.equal((await client.scan({ prefix: 'taken/' }).toArray())[0]?.text(), 'data')

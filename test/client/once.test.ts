@@ -283,7 +283,7 @@ describe("a job's details", () => {
       assert.ok(listed >= 20 && listed <= 50, `${listed} jobs are listed`)
       assert.deepEqual([await failures(), [...outcomes]], [before, ['OK']])
       await fill('b', 20)
-      await assert.rejects(fill('c', 2), { reason: 'QUOTA_EXCEEDED' })
+      await assert.rejects(fill('c', 5), { reason: 'QUOTA_EXCEEDED' })
     })
 })
 

@@ -1,4 +1,5 @@
-import { type LockMode, SHARED_VALUE } from '../../../src/coordination/lock-queue.ts'
+import type { LockMode } from '../../../src/coordination/lock-queue.ts'
+import { SHARED_VALUE } from '../../../src/wire/keys/shared-lock.ts'
 import type { Process } from '../engine/process.ts'
 import type { Rng } from '../engine/rng.ts'
 import type { LedgerChange } from '../ledger-types.ts'

@@ -100,6 +100,7 @@ const BY_REASON: Readonly<Record<ErrorReason, EtcdError | undefined>> = Object.f
   QUOTA_EXCEEDED: undefined,
   RATE_LIMITED: errors.tooManyRequests,
   TIME_NOT_RETAINED: undefined,
+  MAX_HOLD_EXCEEDED: undefined,
   NOT_ARCHIVED: error(
     FAILED_PRECONDITION,
     'the archive still needs this history: see `balsa archive status`',

@@ -31,7 +31,7 @@ export function runWithinLimit<Result>(
   limit: HoldLimit,
   task: () => Result,
 ): Result | Promise<Awaited<Result>> {
-  const { label, maxHoldMs, runtime } = limit
+  const { maxHoldMs, runtime } = limit
   if (maxHoldMs === undefined) return task()
   const { promise: abandoned, reject } = rejection()
   let timer = runtime.clock.after(maxHoldMs, () => {

@@ -1,4 +1,4 @@
-import { isSharedValue, SHARED_VALUE } from '../../coordination/lock-queue.ts'
+import { isSharedValue, SHARED_VALUE } from '../../wire/keys/shared-lock.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { optionalUintSize } from '../../wire/encoding/protobuf.ts'
 import { EncodedEntries, RESPONSE_OVERHEAD_BYTES } from '../../wire/keys/reads.ts'

@@ -17,6 +17,12 @@ import type { CommandDefinition } from './definition.ts'
 /** What a lease that may come from the reserve is for. See coordination/reserve.ts. */
 export type ReserveUse = 'lock' | 'job'
 
+/**
+ * The share of a reserve up to which each use is granted a lease. A job leaves a record behind, so jobs stop starting
+ * while there is still room for locks, and for the records of the jobs that are running.
+ */
+export const RESERVE_SHARES: Readonly<Record<ReserveUse, number>> = Object.freeze({ job: 0.5, lock: 1 })
+
 const reserveUse = unlessZero(stringEnum(['none', 'lock', 'job'], () => 'none')) as FieldType<
   ReserveUse | undefined
 >

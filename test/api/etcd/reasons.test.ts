@@ -33,6 +33,7 @@ const EXPECTED: Readonly<
       | 'QUOTA_EXCEEDED'
       | 'RATE_LIMITED'
       | 'TIME_NOT_RETAINED'
+      | 'MAX_HOLD_EXCEEDED'
     >,
     Expected
   >
