@@ -149,6 +149,8 @@ const CALLS: readonly (readonly [line: string, calls: RegExp])[] = [
   ['delete --all --batches', /deleteInBatches/],
   ['lock a --ttl 7s --wait 0s --permits 3 -- true', /^(?=.*"ttlMs":7000)(?=.*"waitMs":0)(?=.*"permits":3)/],
   ['lock a --mode shared -- true', /"mode":"shared"/],
+  ['lock a --max-hold 8s -- true', /"maxHoldMs":8000/],
+  ['once a --max-hold 8s -- true', /"maxHoldMs":8000/],
   ['once a --ttl 7s --wait 0s --remember 9s -- true', /^(?=.*"ttlMs":7000)(?=.*"waitMs":0)(?=.*:9000)/],
   ['elect a --ttl 7s --wait 0s --value me', /^(?=.*"ttlMs":7000)(?=.*"waitMs":0)(?=.*"me")/],
   ['members add n1 --peer-address n1:8001 --force', /"force":true/],

@@ -194,6 +194,7 @@ describe('a stale node', () => {
   it('is not ready while it recovers, but serves the clients that stay', async (t) => {
     await using pair = await Pair.start(t)
     const watch = post(pair.address, '/watch', WATCH)
+    await until('the watch', () => watch.text.includes('"created":true'))
     await pair.become('recovering')
     assert.equal((await fetch(`http://${pair.address}/readyz`)).status, 503)
     const put = post(pair.address, '/kv/put', { key: KEY, value: btoa('value') })

@@ -194,7 +194,12 @@ describe('a failure after the first step', () => {
   ] as const) {
     it(`names the ${cause.message} that cost a lock, and gives the command the time that is left`, async () => {
       const lost = new AbortController()
-      const lock = { token: 1, signal: lost.signal, [Symbol.asyncDispose]: () => Promise.resolve() } as Lock
+      const lock = {
+        token: 1,
+        signal: lost.signal,
+        lossSignal: lost.signal,
+        [Symbol.asyncDispose]: () => Promise.resolve(),
+      } as Lock
       const world = fakeWorld({ methods: { lock: () => Promise.resolve(lock) } })
       const { ended, hadTime } = await startPolite(world, 'lock', 'a', '--ttl', '10m')
       lost.abort(cause)
