@@ -89,7 +89,7 @@ export function detailsAllowance(limit: number): number {
   return limit === 0 ? Infinity : Math.floor(limit / 2)
 }
 
-/** What counts against a quota. Details count only as far as they exceed their allowance. */
+/** The usage charged to a quota. Details are charged only beyond their allowance. */
 export function chargeOf(tally: Tally, quota: Quota, featureLevel: number): Pick<Tally, 'bytes' | 'keys'> {
   if (featureLevel < Level.Reserves) return tally
   return {

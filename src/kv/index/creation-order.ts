@@ -115,7 +115,7 @@ function idsWithin(ids: SortedIds, min: number, max: number): bigint[] {
   return found
 }
 
-/** Examining a key may read the disk, so a call examines only so many. Undefined if they were not all. */
+/** Checking a key may read the disk, so a call checks a limited number. Undefined if more remain. */
 function withoutReaders(
   queue: Queue,
   min: number,

@@ -14,7 +14,7 @@ import type { CommandResult } from '../keys/results.ts'
 import { commandRequest } from '../unary/header.ts'
 import type { CommandDefinition } from './definition.ts'
 
-/** What a lease that may come from the reserve is for. See coordination/reserve.ts. */
+/** The purpose for which a lease may use the reserve. See coordination/reserve.ts. */
 export type ReserveUse = 'lock' | 'job'
 
 /**
