@@ -7,12 +7,12 @@ import type { EtcdNode } from '../../../src/api/etcd/node.ts'
 import { loadEtcdProtos, methodsOf } from '../../../src/api/etcd/messages.ts'
 import { serverStreamHandler, type EtcdStream, type Send } from '../../../src/api/etcd/calls.ts'
 import { etcdEventFormat, type EtcdEventBatch } from '../../../src/api/etcd/watch-events.ts'
-import { WatchStream } from '../../../src/api/etcd/watch.ts'
+import { WatchStream, type WatchStreamDeps } from '../../../src/api/etcd/watch.ts'
 import type { WatchSink } from '../../../src/watch/watches.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { startLiveNode } from '../../support/live-cluster.ts'
 import { ETCD_PROTOS } from './support/etcd-client.ts'
-import { Scheduler } from '../../../src/common/scheduler.ts'
+import { Priority, Scheduler } from '../../../src/common/scheduler.ts'
 import { admissionOf, guardsOf } from '../../requests/support/router.ts'
 
 const OBSERVE = methodsOf(loadEtcdProtos(), 'v3electionpb.Election').Observe!
@@ -46,6 +46,22 @@ class StalledStream {
 
   finish(): void {
     this.isOver = true
+  }
+}
+
+/** The dependencies of a watch stream, on a node that only opens watches. */
+function watchParts(clock: ManualClock, open: (range: { from: Uint8Array }) => object): WatchStreamDeps {
+  const node = {
+    ...{ store: { touchToken() {} }, clock, revision: 1, whenServing() {}, writeHeader() {} },
+    replica: { machine: { accessControl: { refusalOf() {} } }, watches: { open, refusalOf() {} } },
+  } as unknown as EtcdNode
+  return {
+    node,
+    guards: guardsOf(),
+    method: methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!,
+    format: etcdEventFormat(node),
+    admission: admissionOf(),
+    scheduler: new Scheduler(clock),
   }
 }
 
@@ -141,20 +157,8 @@ describe("streams of etcd's API", () => {
   it('close their watches over several turns if many end simultaneously', async () => {
     const clock = new ManualClock()
     let closed = 0
-    const open = (): object => ({ close: () => (closed++, clock.spend(1)) })
-    const node = {
-      ...{ store: { touchToken() {} }, clock, revision: 1, whenServing() {}, writeHeader() {} },
-      replica: { machine: { accessControl: { refusalOf() {} } }, watches: { open, refusalOf() {} } },
-    } as unknown as EtcdNode
-    const method = methodsOf(loadEtcdProtos(), 'etcdserverpb.Watch').Watch!
-    const parts = {
-      node,
-      guards: guardsOf(),
-      method,
-      format: etcdEventFormat(node),
-      admission: admissionOf(),
-      scheduler: new Scheduler(clock),
-    }
+    const parts = watchParts(clock, () => ({ close: () => (closed++, clock.spend(1)) }))
+    const { method } = parts
     const streams = Array.from(
       { length: 50 },
       () => new WatchStream(parts, new StalledStream() as unknown as EtcdStream),
@@ -167,6 +171,30 @@ describe("streams of etcd's API", () => {
     assert.equal(closed, 1)
     await clock.settle()
     assert.equal(closed, 50)
+  })
+
+  it('let other calls overtake watches that are created in bulk, and still create them all', async () => {
+    const clock = new ManualClock()
+    const opened: string[] = []
+    const parts = watchParts(clock, ({ from }) => {
+      clock.spend(0.5)
+      opened.push(Buffer.from(from).toString())
+      if (opened.length === 250) openStream('lone', 1)
+      if (opened.length === 500) parts.scheduler.later(Priority.Input, {}, () => opened.push('put'))
+      return { close() {} }
+    })
+    const openStream = (key: string, watches: number): WatchStream => {
+      const client = Object.assign(new StalledStream(), { connection: {} })
+      const stream = new WatchStream(parts, client as unknown as EtcdStream)
+      const create = parts.method.requestSerialize({ create_request: { key: Buffer.from(key) } })
+      for (let i = 0; i < watches; i++) stream.message(create)
+      return stream
+    }
+    for (let i = 0; i < 200; i++) openStream('bulk', 10)
+    await clock.settle()
+    assert.equal(opened.length, 2002)
+    assert.ok(opened.indexOf('lone') < 270, `a single watch came after ${opened.indexOf('lone')} others`)
+    assert.ok(opened.indexOf('put') < 520, `the put came after ${opened.indexOf('put')} watches`)
   })
 
   it('respond to every progress request with the state at the time it arrived', async () => {

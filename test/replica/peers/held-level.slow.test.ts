@@ -89,6 +89,7 @@ describe('--max-feature-level', () => {
         ['transaction', '{"if":[{"key":"seats","value":0}]}'],
       ],
       Segments: [],
+      Reserves: [],
     }
     for (const command of Object.values(commands).flat())
       for (const { clientAddress } of [n1, n2]) {
