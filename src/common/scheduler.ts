@@ -5,10 +5,7 @@ import { FairQueue } from './fair-queue.ts'
 export const Priority = Object.freeze({
   /** Long reads, watches that are catching up, the archive, and clients that arrive or leave in bulk. */
   Background: 0,
-  /**
-   * Writing JSON bodies, and confirming etcd's watches in bulk. Thousands of connections may wait here, so they do not
-   * share a queue with other work.
-   */
+  /** Writing JSON bodies. Thousands of connections may wait here, so they do not share a queue with other work. */
   Output: 1,
   /** Decoding what clients send. */
   Input: 2,
@@ -27,6 +24,9 @@ export const TURN_LIMITS_MS: readonly number[] = Object.freeze([1, 2, 3, 5, 8])
 
 /** Shorter gaps between two tasks count as time spent: they go to the promises and socket writes that the first caused. */
 const GAP_MS = 1
+
+/** All sources of bulk work together get the share of this many. */
+const BULK_SHARES = 4
 
 /** A source of work that is charged for its time, such as a client's account. */
 interface Payer {
@@ -51,6 +51,7 @@ export class Scheduler {
   #maxCostMs = Infinity
   /** The nesting depth of `run` calls. */
   #depth = 0
+  #bulkShare = 0
 
   constructor(clock: Clock) {
     this.clock = clock
@@ -92,6 +93,19 @@ export class Scheduler {
   result<Result>(priority: Priority, source: unknown, work: () => Result): Promise<Result> {
     return new Promise((resolve) => {
       this.run(priority, source, () => resolve(new Promise((done) => done(work()))))
+    })
+  }
+
+  /**
+   * Like `result`, for one of many steps that a source takes in turn. If each of a thousand such sources had a share of
+   * its own, all other work would wait for a whole round of them.
+   */
+  bulkResult<Result>(priority: Priority, source: unknown, work: () => Result): Promise<Result> {
+    this.#bulkShare = (this.#bulkShare + 1) % BULK_SHARES
+    return this.result(priority, this.#bulkShare, () => {
+      let result!: Result
+      this.#time(priority, source, () => (result = work()))
+      return result
     })
   }
 

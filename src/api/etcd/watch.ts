@@ -179,9 +179,12 @@ export class WatchStream implements IncomingListener {
     if (this.#isClosed) return
     const { admission, node, method, scheduler } = this.#deps
     const connection = this.#stream.account ?? this.#stream.connection
-    // A thousand streams that each open many watches would delay other calls by a whole round of the input queue.
-    const priority = this.#waiting > 1 ? Priority.Output : Priority.Input
-    const create = await scheduler.result(priority, connection, () => {
+    const isBulk = this.#waiting > 1
+    const step = <Result>(work: () => Result): Promise<Result> =>
+      isBulk
+        ? scheduler.bulkResult(Priority.Input, connection, work)
+        : scheduler.result(Priority.Input, connection, work)
+    const create = await step(() => {
       const request = decodeRequest<WatchRequest>(method, bytes)
       if (request.cancel_request && !request.create_request) this.#cancel(request.cancel_request.watch_id)
       else if (request.progress_request && !request.create_request) this.#requestProgress()
@@ -193,7 +196,7 @@ export class WatchStream implements IncomingListener {
     const { user } = await admission.admit(this.#stream, 'read', 0, () => !this.#isClosed)
     const last = uint(create.start_revision) - 1
     if (last > node.replica.machine.revision && !(await this.#mayConfirm(create, last))) return this.#move()
-    await scheduler.result(priority, connection, () => this.#create(create, user))
+    await step(() => this.#create(create, user))
   }
 
   /**

@@ -197,6 +197,20 @@ describe("streams of etcd's API", () => {
     assert.ok(opened.indexOf('put') < 520, `the put came after ${opened.indexOf('put')} watches`)
   })
 
+  it('open several watches without waiting for the JSON bodies of other clients', async () => {
+    const clock = new ManualClock()
+    let bodies = 0
+    const bodiesBefore: number[] = []
+    const parts = watchParts(clock, () => (bodiesBefore.push(bodies), { close() {} }))
+    for (let i = 0; i < 1000; i++)
+      parts.scheduler.run(Priority.Output, {}, () => (bodies++, clock.spend(0.5)))
+    const stream = new WatchStream(parts, new StalledStream() as unknown as EtcdStream)
+    const create = parts.method.requestSerialize({ create_request: { key: Buffer.from('k') } })
+    for (let i = 0; i < 3; i++) stream.message(create)
+    await clock.settle()
+    assert.ok(bodiesBefore[2]! < 50, `the watches opened after ${bodiesBefore.join(', ')} bodies`)
+  })
+
   it('respond to every progress request with the state at the time it arrived', async () => {
     const stream = new StalledStream()
     const told: number[] = []
