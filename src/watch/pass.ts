@@ -2,7 +2,7 @@ import { leaseOf, lastingEntryOf } from '../kv/rows/change.ts'
 import type { ChangeRead, StateMachine, ChangeCallback } from '../kv/types.ts'
 import type { KeyRange } from '../wire/keys/range.ts'
 import type { KeyEntry } from '../wire/types.ts'
-import type { WatchEvent, WatchRequest } from '../wire/keys/watch.ts'
+import { keyFilterOf, type WatchEvent, type WatchRequest } from '../wire/keys/watch.ts'
 import { type EventFormat, messagesOf } from './events.ts'
 import { IntervalTree, keyOf } from './interval-tree.ts'
 import type { Steps } from './task.ts'
@@ -61,6 +61,8 @@ export interface StepLimits {
 interface Group<Watcher> {
   readonly range: KeyRange
   readonly previous: boolean
+  /** As a string. A match across two checksums is harmless, like a collision. */
+  readonly keyFilter: string | undefined
   readonly format: EventFormat<unknown>
   /** Maps each watcher to the number of steps that had started when it joined. */
   readonly watchers: Map<Watcher, number>
@@ -120,7 +122,9 @@ export class Pass<Watcher extends PassMember> {
     if (group === undefined) {
       const { request, format } = watcher
       const { previous } = request
-      group = { range: request, previous, format, watchers: new Map(), handle: 0, selection: undefined }
+      const keyFilter = request.keyFilter && keyOf(request.keyFilter)
+      const watchers = new Map<Watcher, number>()
+      group = { range: request, previous, keyFilter, format, watchers, handle: 0, selection: undefined }
       group.handle = (previous ? this.#withPrevious : this.#withoutPrevious).add(group)
       this.#groups.set(groupKey, group)
     }
@@ -175,11 +179,13 @@ export class Pass<Watcher extends PassMember> {
     }
     for (const [key, event] of events) {
       let matches = 0
+      let checksum: string | undefined
       const onMatch = (group: Group<Watcher>): void => {
+        matches++
+        if (group.keyFilter?.includes((checksum ??= keyOf(keyFilterOf([event.entry.key])!))) === false) return
         const before = group.selection ?? none
         if (before.longer?.event !== event) before.longer = selectionOf(event, before)
         select(group, before.longer)
-        matches++
       }
       this.#withoutPrevious.find(key, onMatch)
       this.#withPrevious.find(key, onMatch)
@@ -257,6 +263,7 @@ function sizeOf(entry: KeyEntry | undefined): number {
 }
 
 /** Identifies a watcher's group. */
-function groupKeyOf({ request: { from, to, previous }, format }: PassMember): string {
-  return [format.name, previous, from.length, to?.length, keyOf(from), to && keyOf(to)].join(' ')
+function groupKeyOf({ request: { from, to, previous, keyFilter }, format }: PassMember): string {
+  const range = [from.length, to?.length, keyOf(from), to && keyOf(to)]
+  return [format.name, previous, ...range, keyFilter && keyOf(keyFilter)].join(' ')
 }

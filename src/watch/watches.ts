@@ -4,7 +4,7 @@ import type { StateMachine } from '../kv/types.ts'
 import type { AccessControl } from '../kv/access/access-control.ts'
 import { type ErrorDetail, refusal } from '../wire/errors/error-detail.ts'
 import type { KeyRange } from '../wire/keys/range.ts'
-import type { WatchRequest } from '../wire/keys/watch.ts'
+import { MAX_KEY_FILTER_BYTES, type WatchRequest } from '../wire/keys/watch.ts'
 import { WATCH_RESPONSE_FORMAT, type EventFormat, progressMessageFor, formatWithTimes } from './events.ts'
 import {
   comparePositions,
@@ -217,11 +217,9 @@ export class Watches {
     format: EventFormat<unknown> = request.times ? this.#formatWithTimes : WATCH_RESPONSE_FORMAT,
   ): OpenWatch {
     const { machine } = this.#deps.state
-    const { from, to, revision, previous } = request
-    const next = revision === 0 ? machine.revision + 1 : revision
+    const next = request.revision === 0 ? machine.revision + 1 : request.revision
     const watcher: Watcher = {
-      // Copy the keys, because a small Buffer keeps 8 KiB of Node's pool alive.
-      request: { from: new Uint8Array(from), to: to && new Uint8Array(to), revision, previous },
+      request: retained(request),
       format,
       sink,
       pass: undefined,
@@ -620,6 +618,14 @@ export class Watches {
       }
     }
   }
+}
+
+/** Copies the bytes, because a small Buffer keeps 8 KiB of Node's pool alive. */
+function retained({ from, to, revision, previous, keyFilter }: WatchRequest): WatchRequest {
+  const request = { from: new Uint8Array(from), to: to && new Uint8Array(to), revision, previous }
+  const hasFilter =
+    keyFilter !== undefined && keyFilter.length > 0 && keyFilter.length <= MAX_KEY_FILTER_BYTES
+  return hasFilter ? { ...request, keyFilter: new Uint8Array(keyFilter) } : request
 }
 
 function sendAll(sink: WatchSink<unknown>, messages: readonly unknown[]): void {

@@ -2,8 +2,7 @@ import type { CallGuard } from '../../requests/call-guard.ts'
 import type { Caller } from '../../rpc/message-stream.ts'
 import type { EventFormat } from '../../watch/events.ts'
 import type { WatchSink } from '../../watch/watches.ts'
-import type { KeyRange } from '../../wire/keys/range.ts'
-import type { WatchEvent } from '../../wire/keys/watch.ts'
+import type { WatchEvent, WatchRequest } from '../../wire/keys/watch.ts'
 import type { QueueHost } from './host.ts'
 
 /** Unencoded events, or undefined if the watch has failed. */
@@ -32,7 +31,7 @@ const RAW_EVENTS: EventFormat<Changes> = Object.freeze({
  */
 export async function* changesOf(
   host: QueueHost,
-  ranges: readonly KeyRange[],
+  ranges: readonly Pick<WatchRequest, 'from' | 'keyFilter' | 'to'>[],
   revision: number,
   caller: Caller,
   guard: CallGuard,

@@ -23,6 +23,7 @@ import {
 } from '../../coordination/lock-transactions.ts'
 import { keyAfter, type KeyRange, prefixEnd, type RangeQuery, WHOLE_RANGE } from '../../wire/keys/range.ts'
 import { keyString } from '../../wire/keys/transaction.ts'
+import { keyFilterOf } from '../../wire/keys/watch.ts'
 import type { Condition, KeyEntry, Step } from '../../wire/types.ts'
 import type { BlockingCaller } from './blocking-caller.ts'
 import { changesOf } from './changes.ts'
@@ -216,7 +217,7 @@ export class KeyQueue {
     guard: CallGuard,
   ): Promise<void> {
     const names = new Set(keys.map((key) => keyString(key)))
-    const ranges = keys.length > 2 ? [this.range] : keys.map(only)
+    const ranges = keys.length > 2 ? [{ ...this.range, keyFilter: keyFilterOf(keys) }] : keys.map(only)
     try {
       for await (const { entry } of changesOf(this.#host, ranges, seenAt + 1, caller, guard))
         if (names.has(keyString(entry.key)) && !this.#isWaiter(entry)) return

@@ -38,7 +38,7 @@ import { abortedBy, Backoff, isOutage, retryRead } from '../calls/retry.ts'
 import { pause } from '../network/runtime.ts'
 import type { Entry } from '../calls/results.ts'
 import type { Lease } from '../leases/leases.ts'
-import { TOKEN_WAIT, type Watch, type WatchOptions } from '../watches/watch.ts'
+import { ONLY_KEYS, TOKEN_WAIT, type Watch, type WatchOptions } from '../watches/watch.ts'
 import type { Range, Scan, ScanOptions } from '../keys/scan.ts'
 import { discard, join, type JoinDeps, type Place } from './join.ts'
 import { paced } from '../calls/pacing.ts'
@@ -462,7 +462,8 @@ export async function waitUntilGone(
   const leases = new Map(waiters.map(({ key, lease }) => [Buffer.from(key).toString(), lease]))
   for (let seenAt = revision; ;) {
     try {
-      const options = { fromRevision: seenAt + 1, timeoutMs: WATCH_TIMEOUT_MS, signal, [TOKEN_WAIT]: ttlMs }
+      const internal = { [TOKEN_WAIT]: ttlMs, [ONLY_KEYS]: prefix ? keys : undefined }
+      const options = { fromRevision: seenAt + 1, timeoutMs: WATCH_TIMEOUT_MS, signal, ...internal }
       // A key was deleted, or overwritten without its lease.
       for await (const { keyText, entry } of client.watch(prefix ? { prefix } : { key: keys[0]! }, options))
         if (leases.has(keyText) && entry?.lease !== leases.get(keyText)) return

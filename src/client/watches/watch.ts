@@ -7,7 +7,7 @@ import {
 } from '../../common/errors.ts'
 import { type KeyRange, WHOLE_RANGE } from '../../wire/keys/range.ts'
 import type { ReadResult } from '../../wire/keys/reads.ts'
-import { checkOptions, checkRevision, checkSignal, checkTimeout } from '../calls/arguments.ts'
+import { type Bytes, checkOptions, checkRevision, checkSignal, checkTimeout } from '../calls/arguments.ts'
 import { promiseOf } from '../calls/promise.ts'
 import type { TopologyUpdater } from '../search/updater.ts'
 import { EndpointCheck } from '../dispatch/followed-cluster.ts'
@@ -15,7 +15,7 @@ import type { Runtime } from '../network/runtime.ts'
 import type { Requests } from '../calls/requests.ts'
 import type { Namespace } from '../calls/namespace.ts'
 import { type Range, rangeToRead } from '../keys/scan.ts'
-import type { WatchEvent, WatchResponse } from '../../wire/keys/watch.ts'
+import { keyFilterOf, type WatchEvent, type WatchResponse } from '../../wire/keys/watch.ts'
 import type { WatchedChange } from '../calls/results.ts'
 import type { TimeSpan } from '../../wire/keys/times.ts'
 import type { KeyEntry } from '../../wire/types.ts'
@@ -54,6 +54,14 @@ const MIN_TOKEN_WAIT_MS = 3000
 /** The key of an internal watch option that extends that time, in milliseconds. */
 export const TOKEN_WAIT = Symbol('tokenWaitMs')
 
+/** The key of an internal option for a watch with `fromRevision`: the changes of other keys than these may be omitted. */
+export const ONLY_KEYS = Symbol('onlyKeys')
+
+interface InternalOptions {
+  readonly [TOKEN_WAIT]?: number
+  readonly [ONLY_KEYS]?: readonly Bytes[] | undefined
+}
+
 /** A client's open watches. */
 export class OpenWatches {
   readonly #updater: TopologyUpdater
@@ -77,11 +85,7 @@ export class OpenWatches {
   }
 
   /** Starts a watch. Throws InvalidArgumentError. */
-  open(
-    namespace: Namespace,
-    range: Range,
-    options: (WatchOptions & { [TOKEN_WAIT]?: number }) | undefined,
-  ): Watch {
+  open(namespace: Namespace, range: Range, options: (WatchOptions & InternalOptions) | undefined): Watch {
     const {
       fromRevision,
       previous = false,
@@ -97,6 +101,8 @@ export class OpenWatches {
       tokenWaitMs: Math.max(MIN_TOKEN_WAIT_MS, options?.[TOKEN_WAIT] ?? 0),
     }
     const name = feedKey(spec)
+    const onlyKeys = options?.[ONLY_KEYS]?.map((key) => namespace.key(key))
+    const keyFilter = onlyKeys && keyFilterOf(onlyKeys)
     const watch = new Watch({
       namespace,
       runtime: this.#runtime,
@@ -108,9 +114,9 @@ export class OpenWatches {
           }
         : {
             start: this.#startAt(checkRevision(fromRevision)),
-            subscribe: (from) => this.#newFeed(from, spec),
+            subscribe: (from) => this.#newFeed(from, spec, keyFilter),
           }),
-      resubscribe: (from) => this.#newFeed(from, spec),
+      resubscribe: (from) => this.#newFeed(from, spec, keyFilter),
       onEnd: (ended) => {
         this.#open.delete(ended)
         if (this.#feeds.get(name)?.isOpen === false) this.#feeds.delete(name)
@@ -155,8 +161,12 @@ export class OpenWatches {
     return subscription
   }
 
-  #newFeed(from: number, { range, previous, times, ...timeouts }: FeedSpec): Subscription {
-    const request = { ...range, revision: from, previous, times }
+  #newFeed(
+    from: number,
+    { range, previous, times, ...timeouts }: FeedSpec,
+    keyFilter?: Uint8Array,
+  ): Subscription {
+    const request = { ...range, revision: from, previous, times, keyFilter }
     return { from, feed: new Feed({ updater: this.#updater, runtime: this.#runtime, request, ...timeouts }) }
   }
 }

@@ -1,3 +1,4 @@
+import { crc32 } from 'node:zlib'
 import {
   bool,
   bytes,
@@ -30,6 +31,21 @@ export interface WatchRequest extends KeyRange {
    * The cluster that the client expects; empty for any. If present, the first response includes the node's `cluster`.
    */
   readonly clusterId?: Uint8Array
+  /** Lets the node omit the changes of other keys than some; see `keyFilterOf`. Older releases ignore this. */
+  readonly keyFilter?: Uint8Array | undefined
+}
+
+const CHECKSUM_BYTES = 4
+
+/** A node ignores a longer `keyFilter`, because it does not count toward the limit of watches. */
+export const MAX_KEY_FILTER_BYTES = 128 * CHECKSUM_BYTES
+
+/** The CRC-32 of each key, big-endian. Undefined if there are too many. */
+export function keyFilterOf(keys: readonly Uint8Array[]): Uint8Array | undefined {
+  if (keys.length * CHECKSUM_BYTES > MAX_KEY_FILTER_BYTES) return undefined
+  const filter = Buffer.allocUnsafe(keys.length * CHECKSUM_BYTES)
+  for (const [i, key] of keys.entries()) filter.writeUInt32BE(crc32(key), i * CHECKSUM_BYTES)
+  return filter
 }
 
 /** A change to a key. */
@@ -62,6 +78,7 @@ export const watchRequest: Codec<WatchRequest> = message<WatchRequest>({
   previous: [4, bool],
   clusterId: [5, optional(bytes)],
   times: [6, unlessZero(bool)],
+  keyFilter: [7, optional(bytes)],
 })
 
 const event = message<WatchEvent>({
