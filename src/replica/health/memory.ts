@@ -7,7 +7,7 @@ import type { NodeId } from '../../raft/types.ts'
 import { MIB } from '../../common/units.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { reserveUseOf } from '../../coordination/reserve.ts'
-import { RESERVE_SHARES } from '../../wire/commands/grant-lease.ts'
+import { RESERVE_SHARES, type ReserveUse } from '../../wire/commands/grant-lease.ts'
 import { lowMemory } from '../refusals.ts'
 import { growsIndex } from '../../kv/commands/admission.ts'
 
@@ -29,7 +29,7 @@ export interface MemoryGaugeDeps {
   readonly id: NodeId
   readonly state: {
     readonly machine: Pick<StateMachine, 'keysFrom'> & {
-      readonly indexUsage: IndexSize
+      readonly indexUsage: IndexSize & Pick<IndexUsage, 'nominalBytes'>
     }
   }
   /** The other members, with their memory limits in bytes (0 or undefined if unknown). */
@@ -68,10 +68,9 @@ export class MemoryGauge {
   status: MemoryStatus
   /** True if history has used up its reserve, so that even overwrites are unsafe. */
   #isFull = false
-  /** The size at which data has stopped. The reserve begins there, because a large write overshoots the budget. */
+  /** The nominal size at which data has stopped. The reserve begins there, because a large write overshoots the budget. */
   #dataBytes = 0
   #lowChecks = 0
-  #usedReserveShare = 0
   #hasWarned = false
   #failed: ((error: ConfigurationError) => void) | undefined
 
@@ -86,7 +85,7 @@ export class MemoryGauge {
   check(): void {
     const { logger, state } = this.#deps
     const [node, limitBytes] = this.#smallestVoter()
-    const { liveBytes, totalBytes } = state.machine.indexUsage
+    const { liveBytes, nominalBytes, totalBytes } = state.machine.indexUsage
     const totalRatio = totalBytes / indexBudgetsFor(limitBytes).totalBytes
     const usedRatio = usedRatioOf({ liveBytes, totalBytes }, limitBytes)
     const wasLow = this.status.isLow
@@ -94,8 +93,7 @@ export class MemoryGauge {
     this.#isFull = totalRatio >= (this.#isFull ? RESUME_RATIO : 1)
     this.status = { node, limitBytes, usedRatio, isLow }
     this.#lowChecks = isLow ? this.#lowChecks + 1 : 0
-    if (this.#lowChecks <= SETTLING_CHECKS || liveBytes < this.#dataBytes) this.#dataBytes = liveBytes
-    this.#usedReserveShare = (liveBytes - this.#dataBytes) / indexBudgetsFor(limitBytes).reserveBytes
+    if (this.#lowChecks <= SETTLING_CHECKS || nominalBytes < this.#dataBytes) this.#dataBytes = nominalBytes
     if (!this.#deps.isVoter(this.#deps.id)) this.#checkLearner(totalBytes)
 
     const fields = { member: node, limitBytes, liveBytes, totalBytes }
@@ -162,7 +160,15 @@ export class MemoryGauge {
     const isNewKey = (key: Uint8Array): boolean => this.#isNewKey(key)
     if (!growsIndex(operation, isNewKey)) return true
     const use = reserveUseOf(operation, isNewKey)
-    return use !== undefined && this.#usedReserveShare < RESERVE_SHARES[use]
+    return use !== undefined && this.#hasReserveFor(use)
+  }
+
+  #hasReserveFor(use: ReserveUse): boolean {
+    const { liveBytes, nominalBytes } = this.#deps.state.machine.indexUsage
+    const { historyBytes, reserveBytes, totalBytes } = indexBudgetsFor(this.status.limitBytes)
+    // After a restart, the records of jobs look like data, and the reserve begins beyond them. So jobs have a fixed end too.
+    if (use === 'job' && liveBytes >= totalBytes - historyBytes - reserveBytes) return false
+    return nominalBytes - this.#dataBytes < RESERVE_SHARES[use] * reserveBytes
   }
 
   /** Uses only the index, because `get` would read the value from disk. */

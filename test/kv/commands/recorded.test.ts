@@ -56,7 +56,7 @@ function admissionOf(command: Command): object {
 
 function lowMemoryGauge({ machine }: Replica): MemoryGauge {
   const { liveBytes } = indexBudgetsFor(256 * MIB)
-  const indexUsage = { liveBytes, totalBytes: liveBytes }
+  const indexUsage = { liveBytes, nominalBytes: liveBytes, totalBytes: liveBytes }
   const state = { machine: { keysFrom: machine.keysFrom.bind(machine), indexUsage } }
   const logger = { info: ignore, warn: ignore }
   const gauge = new MemoryGauge({ id: 'n1', state, peers: () => [], isVoter: () => true, logger }, 256 * MIB)

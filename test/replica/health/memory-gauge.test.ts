@@ -20,7 +20,10 @@ async function guarded(ownBytes: number, peerBytes?: number, voters = ['n1', 'n2
   const messages: string[] = []
   const logger = pino({}, { write: (line) => void messages.push((JSON.parse(line) as { msg: string }).msg) })
   const peer = { id: 'n2', connected: true, memoryBytes: peerBytes, indexBytes: 0 }
-  const machine = { indexUsage: { liveBytes: 0, totalBytes: 0 }, keysFrom: () => [Buffer.from('old')] }
+  const machine = {
+    indexUsage: { liveBytes: 0, nominalBytes: 0, totalBytes: 0 },
+    keysFrom: () => [Buffer.from('old')],
+  }
   const isVoter = (id: string): boolean => voters.includes(id)
   const memory = new MemoryGauge(
     { id: 'n1', isVoter, state: { machine }, peers: () => [peer], logger },
@@ -31,8 +34,8 @@ async function guarded(ownBytes: number, peerBytes?: number, voters = ['n1', 'n2
   const disk = { space: async () => ({ freeBytes: 1, totalBytes: 1 }) }
   const guard = new SpaceGuard({ disk, clock, logger, id: 'n1', isVoter, memory }, { minFreeBytes: 0 })
   await guard.start()
-  const use = async (liveBytes: number, totalBytes = liveBytes): Promise<void> => {
-    machine.indexUsage = { liveBytes, totalBytes }
+  const use = async (liveBytes: number, totalBytes = liveBytes, nominalBytes = liveBytes): Promise<void> => {
+    machine.indexUsage = { liveBytes, nominalBytes, totalBytes }
     await clock.advance(100)
   }
   const refusal = (operation?: Operation) => (guard.alert ? guard.refusal([peer], operation) : undefined)
@@ -76,12 +79,26 @@ describe('the memory guard', () => {
     const overshot = SMALL.liveBytes + 2 * SMALL.reserveBytes
     for (let i = 0; i < 20; i++) await use(overshot)
     assert.deepEqual(allowed(), ['lock', 'job', 'join', 'record'])
+    // A compaction has changed the average length of a key.
+    await use(overshot + 0.9 * SMALL.reserveBytes, undefined, overshot)
+    assert.deepEqual(allowed(), ['lock', 'job', 'join', 'record'])
     await use(overshot + 0.6 * SMALL.reserveBytes)
     assert.deepEqual(allowed(), ['lock', 'join', 'record'])
     await use(overshot + SMALL.reserveBytes)
     assert.deepEqual(allowed(), [])
     await use(overshot, SMALL.totalBytes)
     assert.deepEqual(allowed(), [])
+  })
+
+  it('stops jobs before locks, however often the node restarts with their records', async () => {
+    const grant = { type: 'grantLease', lease: 0n, ttlMs: 1000 } as const
+    let liveBytes = SMALL.liveBytes
+    for (let restarts = 0; restarts < 20; restarts++) {
+      const { use, refusal } = await guarded(256 * MIB)
+      for (let i = 0; i < 20; i++) await use(liveBytes)
+      while (refusal({ ...grant, reserve: 'job' }) === undefined) await use((liveBytes += MIB / 10))
+      assert.equal(refusal({ ...grant, reserve: 'lock' }), undefined, `after ${restarts} restarts`)
+    }
   })
 
   it('refuses overwrites too once history has filled the rest', async () => {
