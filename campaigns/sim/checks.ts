@@ -83,6 +83,7 @@ export const CHECKS = {
   },
   'a blocking job': { mode: 'swarm' },
   'a hanging job': { mode: 'swarm' },
+  'locks in a full store': { mode: 'swarm' },
   'a suspended client': {
     mode: 'swarm',
     excuses: {

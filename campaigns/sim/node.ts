@@ -148,6 +148,8 @@ export class SimulatedNode {
   reportedWaitAt = -Infinity
   /** When it last failed a request while it had no data, or took itself for removed. */
   unservedAt = -Infinity
+  /** Each byte of its index counts as this many. A change takes effect at the next start. */
+  indexScale: number
   /** The number of times it has been started. */
   starts = 0
   /** True while its disk has damage that a fault has caused. */
@@ -170,6 +172,7 @@ export class SimulatedNode {
     const { plan, events, trace } = world
     this.id = id
     this.#world = world
+    this.indexScale = plan.swarm?.memory.has(id) ? plan.swarm.indexScale : 1
     this.#config = configOf(world, id, clusterName)
     this.#userOf = userOf
     this.#issuerIoOf = issuerIoOf
@@ -546,9 +549,8 @@ export class SimulatedNode {
   }
 
   #assemble(process: Process, loaded: LoadedReplica): AssembledNode {
-    const { network, invariants, plan, times, trace } = this.#world
-    const { id } = this
-    const indexScale = plan.swarm?.memory.has(id) ? plan.swarm.indexScale : 1
+    const { network, invariants, times, trace } = this.#world
+    const { id, indexScale } = this
     const watch = (machine: StateMachine): StateMachine => {
       let { revision } = machine
       times?.check(machine)

@@ -6,6 +6,7 @@ import { reportUnrepaired, runUntilRepaired } from './self-repair/faults.ts'
 import { makeMistake } from './self-repair/mistakes.ts'
 import { abandonSession, isOverResponseBudget } from './swarm/abandoned-session.ts'
 import { expectBlockingJobOnce } from './swarm/blocking-job.ts'
+import { FullStore } from './swarm/full-store.ts'
 import { expectHangingJobReplaced } from './swarm/hanging-job.ts'
 import { problemOf } from './verdict.ts'
 import type { TraceLine } from './trace.ts'
@@ -176,6 +177,8 @@ class Run {
     if (hasBandwidth && world.breach === undefined) new HeavyWriters(world).expectLocksKept()
     if (world.plan.swarm?.features.has('suspended-client') && world.breach === undefined)
       new SuspendedClient(world).expectRecovery()
+    if (world.swarm?.jobs !== undefined && world.breach === undefined)
+      new FullStore(world).expectLocksGranted()
     if (world.plan.swarm?.features.has('impaired-minority') && world.breach === undefined)
       new ImpairedMinority(world).expectProgress()
     this.#expectLinearizable()

@@ -134,8 +134,13 @@ export class WatchedMachine implements StateMachine {
   }
 
   get indexUsage() {
-    const { liveBytes, totalBytes, ...others } = this.#machine.indexUsage
-    return { ...others, liveBytes: liveBytes * this.#indexScale, totalBytes: totalBytes * this.#indexScale }
+    const [usage, scale] = [this.#machine.indexUsage, this.#indexScale]
+    return {
+      ...usage,
+      liveBytes: usage.liveBytes * scale,
+      nominalBytes: usage.nominalBytes * scale,
+      totalBytes: usage.totalBytes * scale,
+    }
   }
 
   get historyUsage() {

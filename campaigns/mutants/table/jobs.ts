@@ -378,4 +378,100 @@ export const JOBS: readonly Mutant[] = [
     ],
     caughtBy: swarm('jobs'),
   },
+  {
+    name: 'reserve-no-leases',
+    mistake: 'Data uses up the leases of locks',
+    edits: [
+      {
+        file: 'src/kv/leases.ts',
+        find: `maxLeases + forGrants + forUse`,
+        replace: `maxLeases + forGrants + 0 * forUse`,
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'reserve-no-memory',
+    mistake: 'A lock cannot join its queue once data has filled the memory',
+    edits: [
+      {
+        file: 'src/coordination/reserve.ts',
+        find: `!isJoin(step)`,
+        replace: `!isJoin(step) || releases !== undefined`,
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
+  {
+    name: 'reserve-taken-by-jobs',
+    mistake: 'The records of jobs use up the reserve of locks',
+    edits: [{ file: 'src/wire/commands/grant-lease.ts', find: `job: 0.5`, replace: `job: 1` }],
+    caughtBy: tests('client/lock-limits.slow'),
+  },
+  {
+    name: 'reserve-moves-with-restarts',
+    mistake: 'Each restart gives the records of jobs more memory',
+    edits: [
+      {
+        file: 'src/replica/health/memory.ts',
+        find: `totalBytes - historyBytes - reserveBytes`,
+        replace: `totalBytes + historyBytes`,
+      },
+    ],
+    caughtBy: tests('replica/health/memory-gauge'),
+  },
+  {
+    name: 'details-use-the-quota',
+    mistake: 'The details of jobs make other writes exceed a quota',
+    edits: [
+      {
+        file: 'src/kv/quota-meters.ts',
+        find: `if (featureLevel < Level.Reserves) return tally`,
+        replace: `if (featureLevel <= Level.Reserves) return tally`,
+      },
+    ],
+    caughtBy: tests('client/once'),
+  },
+  {
+    name: 'hold-limit-keeps-renewing',
+    mistake: 'A task that hangs keeps its lock beyond maxHoldMs',
+    edits: [
+      {
+        file: 'src/client/leases/leases.ts',
+        find: `(held.isExpiring = true)`,
+        replace: `(held.isExpiring = false)`,
+      },
+    ],
+    caughtBy: tests('client/lock-limits.slow'),
+  },
+  {
+    name: 'queue-cost-readers',
+    mistake: 'Each reader downloads the readers ahead of it',
+    edits: [
+      {
+        file: 'src/coordination/lock-queue.ts',
+        find: `{ omitsReaders: true }`,
+        replace: `{ omitsReaders: false }`,
+      },
+    ],
+    caughtBy: tests('client/queue-cost.slow'),
+  },
+  {
+    name: 'queue-cost-semaphores',
+    mistake: 'Each waiter of a semaphore downloads all changes of its queue',
+    edits: [{ file: 'src/client/locks/queue.ts', find: `prefix ? keys : undefined`, replace: `undefined` }],
+    caughtBy: tests('client/queue-cost.slow'),
+  },
+  {
+    name: 'queue-filter-misses-keys',
+    mistake: 'A waiter of a semaphore watches only the nearest key ahead of it',
+    edits: [
+      {
+        file: 'src/client/locks/queue.ts',
+        find: `prefix ? keys : undefined`,
+        replace: `prefix ? keys.slice(0, 1) : undefined`,
+      },
+    ],
+    caughtBy: tests('client/queue-cost.slow'),
+  },
 ]

@@ -29,6 +29,8 @@ const STANDBY_POLLS = Object.freeze({ toDelete: 8, toAddMemory: 12 })
 export class SwarmOperator {
   /** Set once no application depends on its keys. */
   mayDeleteKeys = false
+  /** Cleared by a check that needs a full store. */
+  mayAddMemory = true
   /** Until this is set, a low disk gets more space only if it blocks all writes, or a repair. */
   freesAllDisks = false
   /** The end of the last poll interval in which it restarted a node, or had to make room for writes or at the standby. */
@@ -140,7 +142,8 @@ export class SwarmOperator {
     const { features, memoryRemedy } = world.plan.swarm!
     for (const node of low) {
       const smallest = node.replica?.view().memory?.node
-      if (smallest !== undefined && memoryRemedy === 'add memory') this.#addMemory(world.node(smallest))
+      if (smallest !== undefined && memoryRemedy === 'add memory' && this.mayAddMemory)
+        this.#addMemory(world.node(smallest))
     }
     if (memoryRemedy === 'add memory' || !low.some(({ replica }) => replica?.view().memory!.isLow)) return
     if (!this.mayDeleteKeys) return

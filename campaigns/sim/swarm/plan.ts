@@ -63,8 +63,12 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
   return {
     ...base,
     ...timeoutsOf(seed, { heartbeatMs, electionMs: heartbeatMs * rng.pick([3, 4]) }),
-    // Heavy writers need locks whose renewals bypass the log, as they do in reality.
-    limits: has('bandwidth') ? { ...base.limits, longLeaseMs: KV_LIMITS.longLeaseMs } : base.limits,
+    limits: {
+      ...base.limits,
+      // Heavy writers need locks whose renewals bypass the log, as they do in reality.
+      ...(has('bandwidth') && { longLeaseMs: KV_LIMITS.longLeaseMs }),
+      ...(has('jobs') && FEW_LEASES),
+    },
     hasGuardedPuts: Rng.of(seed, 'guarded puts').chance(0.5),
     busyShare: busyShareOf(seed),
     minResponses: 60,
@@ -99,6 +103,9 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
     },
   }
 }
+
+/** More than the workload uses, but few enough for full-store.ts to use up. */
+const FEW_LEASES = Object.freeze({ maxLeases: 200, reservedLeases: 20, lockLeases: 16 })
 
 /** The density varies too: a feature can hide a fault of another, and some faults need many features. */
 function drawFeatures(rng: Rng): Feature[] {
