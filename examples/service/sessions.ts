@@ -57,7 +57,7 @@ export class SessionStore extends session.Store {
   }
 
   override touch(id: string, { cookie }: SessionData, done?: Callback): void {
-    report(done, () => this.#update(id, (stored) => stored && { ...stored, cookie }))
+    report(done, () => this.#update(id, (stored) => stored && { ...stored, cookie }, true))
   }
 
   destroy(id: string, done?: Callback): void {
@@ -98,7 +98,11 @@ export class SessionStore extends session.Store {
   }
 
   /** Renews a session and stores what `change` returns, if anything. Starts over if another request was faster. */
-  async #update(id: string, change: (stored?: SessionData) => SessionData | undefined): Promise<void> {
+  async #update(
+    id: string,
+    change: (stored?: SessionData) => SessionData | undefined,
+    isTouch = false,
+  ): Promise<void> {
     const key = `id/${id}`
     const entry = await this.#client.get(key)
     const stored = entry?.json<SessionData>()
@@ -108,7 +112,11 @@ export class SessionStore extends session.Store {
     if (ttlMs <= 0) return void (await this.#end(id))
 
     const [current] = await this.#client.leases({ ids: entry?.lease ? [entry.lease] : [], renew: true })
-    if (entry && !current) return
+    if (entry && !current) {
+      // Unless the session has ended, another request has moved it to a new lease.
+      const hasMoved = (await this.#client.get(key))?.lease !== entry.lease
+      return hasMoved ? this.#update(id, change, isTouch) : undefined
+    }
     const [oldIndex, index] = [userOf(stored), userOf(data)].map((user) =>
       user === undefined ? undefined : indexOf(user) + id,
     )
@@ -121,9 +129,11 @@ export class SessionStore extends session.Store {
     const revokeUnless = async (lease: string | undefined, inUse: string | undefined) => {
       if (lease !== undefined && lease !== inUse) await this.#client.revokeLease(lease)
     }
+    // Parallel saves may overwrite each other, as in any store. Other writes must be based on the latest state.
+    const isPlainSave = !isTouch && leaseId === current?.id && index === oldIndex
     const { succeeded } = await this.#client
       .transaction({
-        if: [{ key, modRevision: entry?.modRevision ?? 0 }],
+        if: [isPlainSave ? { key, leaseId } : { key, modRevision: entry?.modRevision ?? 0 }],
         then: [
           { put: key, value: { json: { ...data, leaseId } }, leaseId },
           ...(index ? [{ put: index, value: '', leaseId }] : []),
@@ -135,7 +145,7 @@ export class SessionStore extends session.Store {
         if (!mayBeStored) await revokeUnless(leaseId, current?.id).catch(() => {})
         throw error
       })
-    if (!succeeded) return revokeUnless(leaseId, current?.id).then(() => this.#update(id, change))
+    if (!succeeded) return revokeUnless(leaseId, current?.id).then(() => this.#update(id, change, isTouch))
     data.leaseId = leaseId
     this.#mayInherit.delete(data)
     await revokeUnless(current?.id, leaseId)

@@ -179,6 +179,31 @@ describe('the session store', () => {
     assert.deepEqual(await leaseIds(), leasesBefore)
   })
 
+  it('stores parallel saves with one write each', async (t) => {
+    const namespace = namespaceOf(t)
+    const store = new SessionStore(namespace, HOUR_MS)
+    const set = promisify(store.set.bind(store))
+    const data = { user: 'ada', cookie: new session.Cookie() }
+    await set('1', data)
+    const writes = t.mock.method(namespace, 'transaction')
+    await Promise.all(Array.from({ length: 30 }, (_, cart) => set('1', Object.assign({ cart }, data))))
+    assert.equal(writes.mock.callCount(), 30)
+  })
+
+  it('keeps a save although another request has changed the lifetime meanwhile', async (t) => {
+    const namespace = namespaceOf(t)
+    const store = new SessionStore(namespace, HOUR_MS)
+    const set = promisify(store.set.bind(store))
+    const data = { user: 'ada', cookie: new session.Cookie() }
+    await set('1', data)
+    t.mock.method(namespace, 'leases').mock.mockImplementationOnce(async (options) => {
+      await set('1', { ...data, cookie: Object.assign(new session.Cookie(), { maxAge: 2 * HOUR_MS }) })
+      return client.leases(options)
+    })
+    await set('1', Object.assign({ cart: 1 }, data))
+    assert.equal((await namespace.get('id/1'))?.json<{ cart: number }>().cart, 1)
+  })
+
   it('adds no revision for a request that changes nothing', async (t) => {
     const visit = await site(t, new SessionStore(namespaceOf(t), HOUR_MS), options[1])
     await visit('a', 'logIn')

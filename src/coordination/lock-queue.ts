@@ -3,6 +3,9 @@ import { isSharedValue, SHARED_VALUE } from '../wire/keys/shared-lock.ts'
 /** The number of keys, or revisions, covered by a waiter's first read. */
 const FIRST_SPAN = 8
 
+/** A reader's next read covers this many keys if the node cannot omit readers, because it then has to see them all. */
+const UNFILTERED_SPAN = 1000
+
 /** A waiter reads this many keys each time that one of them leaves. */
 export const MAX_PERMITS = 1000
 
@@ -64,7 +67,9 @@ export async function findNeighbors<
     const isTruncated = query.limit > 0 && entries.length >= query.limit
     if (!isTruncated && (ahead.length === count || query.minCreateRevision === 0))
       return { own: waiters.filter(({ createRevision }) => createRevision === token), ahead, revision }
-    query = { ...filter, minCreateRevision: Math.max(0, token - span), limit: 0 }
+    const isUnfiltered = waiters.some((entry) => entry.createRevision < token && !isInTheWay(entry, claim))
+    if (isUnfiltered && query.limit === FIRST_SPAN) query = { ...query, limit: UNFILTERED_SPAN }
+    else query = { ...filter, minCreateRevision: Math.max(0, token - span), limit: 0 }
   }
 }
 

@@ -89,6 +89,19 @@ for (const [name, call] of Object.entries(CALLS)) {
       assert.equal(dieDuring(fail, name.startsWith('a job') ? 4500 : 2500), failure)
     })
 
+    test('is released by the end of `close`, if the cluster is back within the timeout', () => {
+      const { calm, client, other } = setUp()
+      const node = calm.world.nodes[0]!
+      const task = () => {
+        node.crash(false)
+        calm.world.events.after(name.startsWith('a job') ? 4300 : 2300, () => node.start())
+        throw new Error('failed')
+      }
+      const closed = new Outcome(call(client, task, { ttlMs: 600_000 }).finally(() => client.close()))
+      while (!closed.settled) calm.advance(100)
+      assert.equal(calm.waitFor(other.count({ prefix: 'work/' })), 0)
+    })
+
     if (!name.startsWith('a job'))
       test('fails as soon as it has given up its lease', () => {
         assert.equal(dieDuring(() => {}, 9500)?.name, 'LockLostError')
@@ -114,6 +127,14 @@ describe('maxHoldMs', () => {
     assert.deepEqual([lock.signal.aborted, next.settled], [true, false])
     calm.advance(3000)
     assert.ok(next.value)
+  })
+
+  test('leaves a task alone that has released its lock', () => {
+    const { calm, client, sleep } = setUp()
+    const task = (lock: Lock) => lock.release().then(() => sleep(20_000).then(() => 'done'))
+    const held = new Outcome(client.lock('work', task, LIMITED))
+    calm.advance(20_100)
+    assert.equal(held.value, 'done')
   })
 
   test('records a late job that never looked at its signal', () => {

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { findNeighbors } from '../../src/coordination/lock-queue.ts'
+import { type Claim, claimValue, findNeighbors } from '../../src/coordination/lock-queue.ts'
 
 /** Searches keys with these create revisions, in this order. Negative numbers are keys that are not places. */
-async function search(token: number, revisions: readonly number[]) {
+async function search(token: number, revisions: readonly number[], claim: Claim = { permits: 1 }) {
   const all = revisions.map((each) => ({
     createRevision: Math.abs(each),
     isPlace: each > 0,
-    value: new Uint8Array(),
+    value: Buffer.from(claimValue(claim)),
   }))
   let fetched = 0
   const { own, ahead } = await findNeighbors(
@@ -19,6 +19,7 @@ async function search(token: number, revisions: readonly number[]) {
       return { entries, revision: 1 }
     },
     ({ isPlace }) => isPlace,
+    claim,
   )
   return { hasPlace: own.length > 0, before: ahead[0]?.createRevision, fetched }
 }
@@ -36,6 +37,11 @@ describe('a waiter in a lock queue', () => {
     assert.equal((await search(1e9, [...others, 1e9, 2, 5])).before, 5)
     const alone = await search(1e9, [...others, 1e9])
     assert.deepEqual([alone.hasPlace, alone.before], [true, undefined])
+  })
+
+  it('fetches the readers ahead of a reader once, from a node that cannot omit them', async () => {
+    const found = await search(900, upTo(900), { permits: 1, mode: 'shared' })
+    assert.deepEqual(found, { hasPlace: true, before: undefined, fetched: 908 })
   })
 
   it('notices that its own place is gone', async () => {

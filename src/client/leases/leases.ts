@@ -150,6 +150,8 @@ export class LeaseHolder {
   readonly #tokens: TokenRenewal | undefined
   readonly #dispatcher: Pick<Dispatcher, 'leaderEndpoint'>
   readonly #held = new Set<HeldLease>()
+  /** The revocations for which a block has stopped waiting. */
+  readonly #unconfirmed = new Set<Promise<void>>()
   #timer: Timer | undefined
   #timerAt = Infinity
   #suspensionTimer: Timer | undefined
@@ -242,6 +244,11 @@ export class LeaseHolder {
     if (this.#isFinished) this.#timer?.cancel()
   }
 
+  /** If there are revocations that a process must not exit before, resolves once they have ended or timed out. */
+  revocationsEnded(): Promise<unknown> | undefined {
+    return this.#unconfirmed.size === 0 ? undefined : Promise.allSettled(this.#unconfirmed)
+  }
+
   get #isFinished(): boolean {
     return this.#closed && this.#held.size === 0
   }
@@ -273,11 +280,18 @@ export class LeaseHolder {
   #whileReachable(revocation: Promise<void>, graceMs: number): Promise<void> {
     return new Promise((resolve, reject) => {
       const check = (): void => {
-        if (this.#dispatcher.leaderEndpoint === undefined) resolve()
-        else timer = this.#clock.after(REACHABILITY_CHECK_MS, check)
+        if (this.#dispatcher.leaderEndpoint !== undefined)
+          return void (timer = this.#clock.after(REACHABILITY_CHECK_MS, check))
+        // Without a grace period, the lease is about to expire anyway.
+        if (graceMs > 0) this.#unconfirmed.add(revocation)
+        resolve()
       }
       let timer = this.#clock.after(graceMs, check)
-      revocation.finally(() => timer.cancel()).then(resolve, reject)
+      const ended = (): void => {
+        timer.cancel()
+        this.#unconfirmed.delete(revocation)
+      }
+      revocation.finally(ended).then(resolve, reject)
     })
   }
 

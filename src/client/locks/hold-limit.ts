@@ -35,6 +35,7 @@ export function runWithinLimit<Result>(
   if (maxHoldMs === undefined) return task()
   const { promise: abandoned, reject } = rejection()
   let timer = runtime.clock.after(maxHoldMs, () => {
+    if (locks.every(({ wasReleased }) => wasReleased)) return
     const cause = overdueError(limit)
     const message = `${cause.message}, and its task did not stop: it may still be running`
     timer = runtime.clock.after(Math.max(...locks.map(({ ttlMs }) => ttlMs)), () =>
