@@ -194,9 +194,9 @@ function encodeDetails(details: JobDetails): Uint8Array {
   return Buffer.from(JSON.stringify(details) + ' '.repeat(padding))
 }
 
-/** True if data has used up the leases or the memory budget. A job can then still run from the reserve, without details. */
+/** True if data has used up the leases or the memory budget, but a job may still run from the reserve, without details. */
 export function needsReserve({ diagnosis }: BalsaError | ErrorDetail): boolean {
-  return diagnosis === 'TOO_MANY_LEASES' || diagnosis === 'DATA_BUDGET_USED'
+  return diagnosis === 'DATA_BUDGET_USED'
 }
 
 /**

@@ -30,9 +30,11 @@ export interface LeasePut {
   readonly ttlMs?: number | undefined
 }
 
+/** What only some explicit grants have. */
+type LeaseNotes = Partial<Pick<Lease, 'isReserved' | 'owner'>>
+
 /** The stored fields of a lease. */
-type StoredLease = Pick<Lease, 'id' | 'ttlMs' | 'grantedBy' | 'isOwn' | 'renewedAtMs'> &
-  Partial<Pick<Lease, 'owner'>>
+type StoredLease = Pick<Lease, 'id' | 'ttlMs' | 'grantedBy' | 'isOwn' | 'renewedAtMs'> & LeaseNotes
 
 /**
  * All leases, and the keys attached to them. The leader decides when a lease expires: here, it lives until a log
@@ -45,6 +47,8 @@ export class Leases {
   salt: bigint | undefined
   listener: LeaseListener | undefined
   longCount = 0
+  /** The leases that came from the reserve of locks and jobs. They count toward no other limit. */
+  #reservedCount = 0
   readonly #limits: KvLimits
   readonly #hash = new SetHash()
   readonly #leases = new Map<bigint, Lease>()
@@ -120,10 +124,10 @@ export class Leases {
    * @param index the entry's index
    * @param isOwn true if the lease is for a single key, and is removed along with it
    */
-  grant(id: bigint, ttlMs: number, index: number, isOwn = false, owner?: LeaseOwner): Lease | ErrorDetail {
+  grant(id: bigint, ttlMs: number, index: number, isOwn = false, notes?: LeaseNotes): Lease | ErrorDetail {
     if (this.#leases.has(id)) return refusalFor('LEASE_EXISTS', `lease ${id} exists already`)
     if (ttlMs < 1) return invalid('the TTL of a lease must be at least 1 ms')
-    return this.#grantFrom(id === 0n ? this.#idOf(BigInt(index)) : id, ttlMs, index, isOwn, owner)
+    return this.#grantFrom(id === 0n ? this.#idOf(BigInt(index)) : id, ttlMs, index, isOwn, notes)
   }
 
   /**
@@ -146,12 +150,23 @@ export class Leases {
     return this.salt === undefined ? serial : BigInt.asUintN(62, (serial + this.salt) * ID_MULTIPLIER) || 1n
   }
 
-  /** Returns a refusal if there is no room for an explicit grant, or undefined if there is. */
-  grantRefusal(featureLevel: number, use?: ReserveUse): ErrorDetail | undefined {
-    const { lockLeases, maxLeases, reservedLeases } = this.#limits
-    const forGrants = featureLevel >= Level.Identity ? reservedLeases : 0
-    const forUse = use && featureLevel >= Level.Reserves ? Math.floor(lockLeases * RESERVE_SHARES[use]) : 0
-    return this.#limitRefusal(1, maxLeases + forGrants + forUse)
+  /**
+   * Decides where an explicit grant finds room. Once expiring keys have used up their leases, locks and jobs take the
+   * first part of their reserve, so that records leave the other grants their room. The rest of it is the last resort.
+   */
+  roomFor(use: ReserveUse | undefined, featureLevel: number): 'ordinary' | 'reserve' | ErrorDetail {
+    const { maxLeases, reservedLeases } = this.#limits
+    const prefersReserve = use !== undefined && this.size - this.#reservedCount >= maxLeases
+    if (prefersReserve && this.#hasReserveFor('job', featureLevel)) return 'reserve'
+    const full = this.#limitRefusal(1, maxLeases + (featureLevel >= Level.Identity ? reservedLeases : 0))
+    if (full === undefined) return 'ordinary'
+    return use !== undefined && this.#hasReserveFor(use, featureLevel) ? 'reserve' : full
+  }
+
+  #hasReserveFor(use: ReserveUse, featureLevel: number): boolean {
+    return (
+      featureLevel >= Level.Reserves && this.#reservedCount < this.#limits.lockLeases * RESERVE_SHARES[use]
+    )
   }
 
   /** Returns a refusal if there is no room for the leases that puts with a TTL need, or undefined if there is. */
@@ -170,12 +185,17 @@ export class Leases {
       if (leased === undefined || leased.older !== undefined || leased.newer !== undefined) return false
       return leased.lease.isOwn && !reused.has(leased.lease.id)
     }
-    return this.#limitRefusal(expiring.filter((put) => !freesLease(put)).length, maxLeases)
+    const lack = this.#limitRefusal(expiring.filter((put) => !freesLease(put)).length, maxLeases)
+    // This tells a job whose details are refused that it may run from the reserve.
+    return lack && this.#hasReserveFor('job', featureLevel)
+      ? { ...lack, diagnosis: 'DATA_BUDGET_USED' }
+      : lack
   }
 
   #limitRefusal(count: number, maxLeases: number): ErrorDetail | undefined {
-    if (count === 0 || this.size + count <= maxLeases) return undefined
-    const available = this.size < maxLeases ? `only ${maxLeases - this.size}` : 'no'
+    const free = maxLeases - (this.size - this.#reservedCount)
+    if (count === 0 || count <= free) return undefined
+    const available = free > 0 ? `only ${free}` : 'no'
     return refusal(
       'RESOURCE_EXHAUSTED',
       `too many leases: ${this.size} exist, and ${available} more can be granted`,
@@ -184,17 +204,17 @@ export class Leases {
   }
 
   /** Grants a lease with the first free id at or above `id`. */
-  #grantFrom(id: bigint, ttlMs: number, index: number, isOwn: boolean, owner?: LeaseOwner): Lease {
+  #grantFrom(id: bigint, ttlMs: number, index: number, isOwn: boolean, notes?: LeaseNotes): Lease {
     let free = id
     while (this.#leases.has(free)) free++
-    const lease = new Lease(free, ttlMs, index, isOwn, owner)
+    const lease = new Lease(free, ttlMs, index, isOwn, notes)
     this.#add(lease)
     this.#markDirty(lease)
     return lease
   }
 
-  #markDirty({ id, ttlMs, grantedBy, isOwn, renewedAtMs, owner }: Lease): void {
-    this.#dirty.set(id, { id, ttlMs, grantedBy, isOwn, renewedAtMs, owner })
+  #markDirty({ id, ttlMs, grantedBy, isOwn, renewedAtMs, owner, isReserved }: Lease): void {
+    this.#dirty.set(id, { id, ttlMs, grantedBy, isOwn, renewedAtMs, owner, isReserved })
   }
 
   /** Sets the cluster time from which a lease's TTL counts. 0 clears it. */
@@ -224,6 +244,7 @@ export class Leases {
     this.#leases.set(lease.id, lease)
     this.#ids.add(lease.id)
     if (this.isLong(lease)) this.longCount++
+    if (lease.isReserved) this.#reservedCount++
     if (!lease.isOwn) this.#keyless.add(lease)
     this.listener?.granted(lease)
     if (!lease.isOwn) this.touched?.add(lease.id)
@@ -247,6 +268,7 @@ export class Leases {
     this.#leases.delete(lease.id)
     this.#ids.delete(lease.id)
     if (this.isLong(lease)) this.longCount--
+    if (lease.isReserved) this.#reservedCount--
     this.#keyless.delete(lease)
     this.listener?.removed(lease)
     lease.subtractFrom(this.#hash)
@@ -382,6 +404,8 @@ export class Lease implements HeldLease {
   readonly isOwn: boolean
   /** Affects no entry and is not hashed, because nodes of older releases drop it. */
   readonly owner: LeaseOwner | undefined
+  /** True if it came from the reserve of locks and jobs. */
+  readonly isReserved: boolean
   /** The size of its keys, as counted against the limit. */
   size = 0
   /** The most recently attached key. */
@@ -390,27 +414,28 @@ export class Lease implements HeldLease {
   endsAt = 0
   queuePosition = 0
 
-  constructor(id: bigint, ttlMs: number, grantedBy: number, isOwn: boolean, owner?: LeaseOwner) {
+  constructor(id: bigint, ttlMs: number, grantedBy: number, isOwn: boolean, notes?: LeaseNotes) {
     this.id = id
     this.ttlMs = ttlMs
     this.grantedBy = grantedBy
     this.isOwn = isOwn
-    this.owner = owner
+    this.owner = notes?.owner
+    this.isReserved = notes?.isReserved ?? false
   }
 
   /** Adds the lease to a hash. Its keys are covered by the hash of the keys. */
   addTo(hash: SetHash): void {
-    hash.add(ElementKind.Lease, 0, leaseNumber(this.id), this.ttlMs, this.grantedBy, this.#ownAndStamp)
+    hash.add(ElementKind.Lease, 0, leaseNumber(this.id), this.ttlMs, this.grantedBy, this.#flagsAndStamp)
   }
 
   /** Subtracts the lease from a hash. */
   subtractFrom(hash: SetHash): void {
-    hash.subtract(ElementKind.Lease, 0, leaseNumber(this.id), this.ttlMs, this.grantedBy, this.#ownAndStamp)
+    hash.subtract(ElementKind.Lease, 0, leaseNumber(this.id), this.ttlMs, this.grantedBy, this.#flagsAndStamp)
   }
 
-  /** Packs two fields into one, because a hash element has only four numbers. */
-  get #ownAndStamp(): number {
-    return Number(this.isOwn) + 2 * this.renewedAtMs
+  /** Packs three fields into one, because a hash element has only four numbers. */
+  get #flagsAndStamp(): number {
+    return Number(this.isOwn) + 2 * this.renewedAtMs + (this.isReserved ? 2 ** 52 : 0)
   }
 }
 
@@ -432,10 +457,12 @@ export function leaseKey(id: bigint): Buffer {
  *
  *     message Lease {
  *       uint64 ttl_ms = 1; uint64 granted_by = 2; bool is_own = 3; uint64 renewed_at_ms = 4; LeaseOwner owner = 5;
+ *       bool is_reserved = 6;
  *       fixed32 checksum = 15;  // see seal() in layout.ts
  *     }
  */
-export function encodeLease({ id, ttlMs, grantedBy, isOwn, renewedAtMs, owner }: StoredLease): StateChange {
+export function encodeLease(lease: StoredLease): StateChange {
+  const { id, ttlMs, grantedBy, isOwn, renewedAtMs, owner, isReserved = false } = lease
   const storeKey = leaseKey(id)
   const writer = new Writer(3 * bytesFieldSize(8))
   writer.uint(1, ttlMs)
@@ -443,6 +470,7 @@ export function encodeLease({ id, ttlMs, grantedBy, isOwn, renewedAtMs, owner }:
   writer.optionalBool(3, isOwn)
   writer.optionalUint(4, renewedAtMs)
   if (owner !== undefined) writer.bytes(5, leaseOwner.encode(owner))
+  writer.optionalBool(6, isReserved)
   return [storeKey, sealedRecord(storeKey, writer.finish())]
 }
 
@@ -457,16 +485,21 @@ function readLeaseRecord(storeKey: Uint8Array, reader: Reader): Lease {
   let isOwn = false
   let renewedAtMs = 0
   let owner: LeaseOwner | undefined
+  let isReserved = false
   for (let tag = reader.tag(); tag !== 0; tag = reader.tag()) {
     if (tag === 0x08) ttlMs = reader.uint()
     else if (tag === 0x10) grantedBy = reader.uint()
     else if (tag === 0x18) isOwn = reader.bool()
     else if (tag === 0x20) renewedAtMs = reader.uint()
     else if (tag === 0x2a) owner = leaseOwner.decode(reader.bytes())
+    else if (tag === 0x30) isReserved = reader.bool()
     else reader.skip(tag)
   }
   if (ttlMs === 0 || storeKey.length !== 9) throw damaged(storeKey, 'it is not a valid lease')
-  const lease = new Lease(Buffer.from(storeKey).readBigUInt64BE(1), ttlMs, grantedBy, isOwn, owner)
+  const lease = new Lease(Buffer.from(storeKey).readBigUInt64BE(1), ttlMs, grantedBy, isOwn, {
+    owner,
+    isReserved,
+  })
   lease.renewedAtMs = renewedAtMs
   return lease
 }

@@ -89,11 +89,16 @@ export function detailsAllowance(limit: number): number {
   return limit === 0 ? Infinity : Math.floor(limit / 2)
 }
 
+/** Details grow a little when their job ends, and that write is not refused. */
+const DETAILS_GROWTH = 1.25
+
 /** The usage charged to a quota. Details are charged only beyond their allowance. */
 export function chargeOf(tally: Tally, quota: Quota, featureLevel: number): Pick<Tally, 'bytes' | 'keys'> {
   if (featureLevel < Level.Reserves) return tally
   return {
-    bytes: tally.bytes - Math.min(tally.detailsBytes, detailsAllowance(quota.maxBytes)),
+    bytes:
+      tally.bytes -
+      Math.min(tally.detailsBytes, Math.floor(DETAILS_GROWTH * detailsAllowance(quota.maxBytes))),
     keys: tally.keys - Math.min(tally.detailsKeys, detailsAllowance(quota.maxKeys)),
   }
 }

@@ -176,6 +176,14 @@ describe('at the lease limit', () => {
     calm.advance(4000)
     assert.equal(job.value?.ran, true)
   })
+
+  test('that wait is bounded', () => {
+    const { calm, client } = fullCluster()
+    const task = () => client.put('a', '', { ttlMs: 600_000 })
+    const job = new Outcome(client.runOnce('work', task, { details: false }))
+    calm.advance(11_000)
+    assert.equal(job.error?.name, 'JobNotRecordedError')
+  })
 })
 
 describe('the reserve of leases', () => {
@@ -195,4 +203,29 @@ describe('the reserve of leases', () => {
     calm.waitFor(client.elect('leader'))
     assert.throws(() => calm.waitFor(client.lock('d')), { code: 'RESOURCE_EXHAUSTED' })
   })
+})
+
+describe('when expiring keys have used up their leases', () => {
+  for (const lockLeases of [0, 8])
+    test(`jobs leave the other grants their room, with a reserve of ${lockLeases}`, () => {
+      const calm = startCluster(1, { ...KV_LIMITS, maxLeases: 2, reservedLeases: 3, lockLeases })
+      const client = calm.client('a')
+      const ttlMs = 600_000
+      for (const key of ['a', 'b']) calm.waitFor(client.put(key, '', { ttlMs }))
+      const jobs = Array.from({ length: 10 }, (_, id) => {
+        const job = new Outcome(client.runOnce(`job/${id}`, () => {}))
+        calm.advance(200)
+        return job.value?.ran ?? (job.error as BalsaError).code
+      })
+      const ran = Math.max(0, lockLeases / 2 - 1)
+      assert.deepEqual(
+        jobs,
+        Array.from(jobs, (_, id) => id < ran || 'RESOURCE_EXHAUSTED'),
+      )
+      const node = calm.world.nodes[0]!
+      calm.advance(60_000)
+      if (node.crash(false)) node.start()
+      for (let i = 0; i < 3; i++) calm.waitFor(client.lease({ ttlMs }))
+      assert.throws(() => calm.waitFor(client.lease({ ttlMs })), { code: 'RESOURCE_EXHAUSTED' })
+    })
 })

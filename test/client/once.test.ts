@@ -263,6 +263,26 @@ describe("a job's details", () => {
         await client.transaction({ then })
       })
 
+  it('leave all of a quota although they grow as their jobs end', async () => {
+    await setQuota('growing/', { maxBytes: 10_000 })
+    let open!: () => void
+    const gate = new Promise<void>((resolve) => (open = resolve))
+    const jobs: Promise<unknown>[] = []
+    // A second attempt knows its token, so its details have no padding.
+    for (let i = 0; i < 40; i++) await assert.rejects(client.runOnce(`growing/${i}`, fail), /secret/)
+    for (let i = 0; i < 80; i++)
+      await new Promise<void>((started) => jobs.push(client.runOnce(`growing/${i}`, () => (started(), gate))))
+    open()
+    await Promise.all(jobs)
+    const entries = await client.scan({ prefix: 'growing/' }).toArray()
+    const sizeOf = (isDetails: boolean) =>
+      entries
+        .filter(({ keyText }) => keyText.endsWith('.balsa-job') === isDetails)
+        .reduce((sum, { key, value }) => sum + key.length + value.length, 0)
+    assert.ok(sizeOf(true) > 5000, `details of ${sizeOf(true)} bytes are within their allowance`)
+    await client.put('growing/x', 'x'.repeat(10_000 - sizeOf(false) - 'growing/x'.length))
+  })
+
   for (const [unit, limits] of Object.entries({ keys: { maxKeys: 100 }, bytes: { maxBytes: 20_000 } }))
     it(`take half as many ${unit} beside the quota, and no refusal of them counts as a failure`, async () => {
       const prefix = `shared-${unit}/`

@@ -384,8 +384,8 @@ export const JOBS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/kv/leases.ts',
-        find: `maxLeases + forGrants + forUse`,
-        replace: `maxLeases + forGrants + 0 * forUse`,
+        find: `featureLevel >= Level.Reserves &&`,
+        replace: `featureLevel > Level.Reserves &&`,
       },
     ],
     caughtBy: swarm('jobs'),
@@ -406,6 +406,18 @@ export const JOBS: readonly Mutant[] = [
     name: 'reserve-taken-by-jobs',
     mistake: 'The records of jobs use up the reserve of locks',
     edits: [{ file: 'src/wire/commands/grant-lease.ts', find: `job: 0.5`, replace: `job: 1` }],
+    caughtBy: tests('client/lock-limits.slow'),
+  },
+  {
+    name: 'reserve-counts-as-ordinary',
+    mistake: "The records of jobs take the leases that etcd's clients and older libraries need",
+    edits: [
+      {
+        file: 'src/kv/leases.ts',
+        find: 'maxLeases - (this.size - this.#reservedCount)',
+        replace: 'maxLeases - this.size',
+      },
+    ],
     caughtBy: tests('client/lock-limits.slow'),
   },
   {

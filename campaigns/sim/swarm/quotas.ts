@@ -191,12 +191,12 @@ export class SimulatedQuotas {
       part.bytes += key.length + value.length
       part.keys++
     }
-    // By the manual, details are free up to half of the quota.
+    // By the manual, details are free up to half of the quota, and their bytes up to a quarter more.
     const { maxBytes = 0, maxKeys = 0 } = this.#quotas.get(prefix)?.quota ?? {}
-    const excess = (used: number, max: number): number =>
-      max === 0 ? 0 : Math.max(0, used - Math.floor(max / 2))
+    const excess = (used: number, max: number, factor = 1): number =>
+      max === 0 ? 0 : Math.max(0, used - Math.floor(factor * Math.floor(max / 2)))
     return {
-      bytes: usage.bytes + excess(details.bytes, maxBytes),
+      bytes: usage.bytes + excess(details.bytes, maxBytes, 1.25),
       keys: usage.keys + excess(details.keys, maxKeys),
     }
   }

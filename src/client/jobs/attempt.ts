@@ -184,7 +184,7 @@ export class Attempt {
 
   /**
    * Records success. Even if a lock is lost by now, the record keeps later callers from running the task yet again.
-   * Waits out an outage, or the lease limit, for as long as the id's lock is held.
+   * Waits out an outage for as long as the id's lock is held, and the lease limit for one timeout.
    *
    * @returns why the locks may not have been held throughout, or undefined if they were
    */
@@ -204,12 +204,9 @@ export class Attempt {
         if (!(error instanceof BalsaError)) throw error
         const refusal = error.cause instanceof BalsaError && error.outcomeUnknown ? error.cause : error
         if (refusal.reason === 'LEASE_NOT_FOUND') leaseId = undefined
-        else if (
-          details !== undefined &&
-          (refusesOnlyDetails(refusal) || refusal.diagnosis === 'DATA_BUDGET_USED')
-        )
+        else if (details !== undefined && (refusesOnlyDetails(refusal) || needsReserve(refusal)))
           details = undefined
-        else if (refusal.diagnosis === 'TOO_MANY_LEASES' && this.#locks[0]!.hasLease)
+        else if (refusal.diagnosis === 'TOO_MANY_LEASES' && runtime.clock.now() < finishedAt + timeoutMs)
           await pause(runtime, RECORD_PAUSE_MS)
         else if (!isOutage(error) || !this.#locks[0]!.hasLease) throw error
       }
