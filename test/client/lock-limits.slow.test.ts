@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { outsidePromises } from '../../campaigns/sim/engine/microtasks.ts'
+import { Process } from '../../campaigns/sim/engine/process.ts'
+import { Rng } from '../../campaigns/sim/engine/rng.ts'
+import { createClient } from '../../campaigns/sim/workload/library.ts'
 import type { BalsaClient, BalsaError, Lock, LockOptions } from '../../src/index.ts'
 import { KV_LIMITS } from '../../src/kv/limits.ts'
 import { startCluster } from '../support/calm-cluster.ts'
@@ -100,6 +103,20 @@ for (const [name, call] of Object.entries(CALLS)) {
       const closed = new Outcome(call(client, task, { ttlMs: 600_000 }).finally(() => client.close()))
       while (!closed.settled) calm.advance(100)
       assert.equal(calm.waitFor(other.count({ prefix: 'work/' })), 0)
+    })
+
+    test('does not hold up `close` for the whole of a long timeout', () => {
+      const { calm } = setUp()
+      const { world } = calm
+      const patient = { network: world.network, plan: { timeoutMs: 60_000 } }
+      const client = createClient(new Process('c', world.events), patient, world.ids, Rng.of(1, 'c'))
+      const task = () => {
+        world.nodes[0]!.crash(false)
+        throw new Error('failed')
+      }
+      const closed = new Outcome(call(client, task).finally(() => client.close()))
+      calm.advance(7500)
+      assert.ok(closed.settled)
     })
 
     if (!name.startsWith('a job'))

@@ -1,4 +1,4 @@
-import type { Clock, Timer } from '../../common/clock.ts'
+import { type Clock, type Timer, waitAtMost } from '../../common/clock.ts'
 import { AbortedError, type BalsaError, InvalidArgumentError, TimeoutError } from '../../common/errors.ts'
 import type { ReserveUse } from '../../wire/commands/grant-lease.ts'
 import { type LeaseOwner, type LeaseStatus, LONG_LEASE_MS } from '../../wire/keys/leases.ts'
@@ -111,6 +111,8 @@ const WAKE_GRACE_MS = 2000
 
 /** The end of a block waits this many milliseconds for a leader, so that its lease is gone after a failover too. */
 const FAILOVER_MS = 2000
+/** Closing the client waits this much longer, which makes up the default timeout. */
+const LAST_REVOCATION_MS = 3000
 const REACHABILITY_CHECK_MS = 100
 
 /** The maximum delay that a timer accepts, in milliseconds. */
@@ -244,9 +246,10 @@ export class LeaseHolder {
     if (this.#isFinished) this.#timer?.cancel()
   }
 
-  /** If there are revocations that a process must not exit before, resolves once they have ended or timed out. */
+  /** If there are revocations that a process must not exit before, resolves once they have had their time. */
   revocationsEnded(): Promise<unknown> | undefined {
-    return this.#unconfirmed.size === 0 ? undefined : Promise.allSettled(this.#unconfirmed)
+    if (this.#unconfirmed.size === 0) return undefined
+    return waitAtMost(this.#clock, LAST_REVOCATION_MS, Promise.allSettled(this.#unconfirmed))
   }
 
   get #isFinished(): boolean {
