@@ -1,3 +1,4 @@
+import { guarded } from '../../../common/error-handler.ts'
 import type { Clock, Timer } from '../../../common/clock.ts'
 import { memberIdOf } from '../node.ts'
 import type { Message } from '../../../raft/messages.ts'
@@ -184,13 +185,13 @@ export class EtcdMetrics {
   }
 
   #probe(id: NodeId, peer: PeerTally): void {
-    const { channels, clock } = this.#deps
+    const { channels, clock, replica } = this.#deps
     const startedAt = clock.now()
-    const ended = (hasResponded: boolean): void => {
+    const ended = guarded((hasResponded: boolean): void => {
       timer.cancel()
       if (hasResponded) peer.roundTrips.add(clock.now() - startedAt)
       else peer.failures++
-    }
+    }, replica.events.onError)
     const call = channels.to(id).call(PROBE_PATH, NO_BYTES, Infinity, {
       succeeded: () => ended(true),
       failed: ({ code }) => ended(code === status.UNIMPLEMENTED),
