@@ -30,7 +30,7 @@ export interface LeasePut {
   readonly ttlMs?: number | undefined
 }
 
-/** What only some explicit grants have. */
+/** The optional fields of an explicit grant. */
 type LeaseNotes = Partial<Pick<Lease, 'isReserved' | 'owner'>>
 
 /** The stored fields of a lease. */
