@@ -5,7 +5,7 @@ import type { Message } from '../../../src/raft/messages.ts'
 import { configurationOf } from '../../../src/raft/configuration.ts'
 import { Members } from '../../../src/replica/membership/members.ts'
 import { Peers } from '../../../src/replica/peers/peers.ts'
-import { newIdentity } from '../../../src/storage/identity.ts'
+import { type DirectoryIdentity, newIdentity } from '../../../src/storage/identity.ts'
 import { StartsFile } from '../../../src/storage/starts-file.ts'
 import { TRANSFER_FEATURE } from '../../../src/transport/hello.ts'
 import type { ForeignNode, Peer, Refusal } from '../../../src/transport/transport.ts'
@@ -40,6 +40,9 @@ export class Fixture {
   readonly logged: string[] = []
   isNew = false
   canJoin = false
+  isJustRestored = false
+  /** How n1's identity differs from a founder's. */
+  identity: Partial<DirectoryIdentity> = {}
   /** The nodes that n1 keeps streams to, as of the last change. */
   followed: readonly string[] = []
   /** What n1 has applied. */
@@ -65,7 +68,7 @@ export class Fixture {
       logger: { error: this.#log, info: this.#log },
       isEmpty: () => this.isNew,
       hasNoEntries: () => this.isNew,
-      isJustRestored: () => false,
+      isJustRestored: () => this.isJustRestored,
       founders: new Map(['n1', 'n2', 'n3'].map((id) => [id, `${id}:1`])),
       canJoin: this.canJoin,
       diskBytes: () => 0,
@@ -78,7 +81,10 @@ export class Fixture {
       featureLevel: 1,
       directory: {
         path: 'the data of n1',
-        identity: newIdentity({ nodeId: 'n1', clusterName: 'test', members: ['n1', 'n2'] }, 1),
+        identity: {
+          ...newIdentity({ nodeId: 'n1', clusterName: 'test', members: ['n1', 'n2'] }, 1),
+          ...this.identity,
+        },
         starts: await StartsFile.open(this.disk, () => ++this.#draws),
         peerIncarnations: () => this.incarnations,
         rememberPeer: async (id, incarnation) => {
@@ -89,6 +95,11 @@ export class Fixture {
     })
     this.peers.onFailure((error) => void this.failures.push(error))
     await this.peers.recordStart(1)
+  }
+
+  applyLevel(level: number): void {
+    this.machine.featureLevel = level
+    this.peers.recheckLevels()
   }
 
   /** Admits and connects n2. */
