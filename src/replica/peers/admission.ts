@@ -1,0 +1,86 @@
+// Decides whose votes and acknowledgments count. It has no clock or I/O: `Peers` gathers the facts, and acts on the
+// result. Whether an admitted disk is an older copy of itself is a separate question; see `OlderCopies`.
+import type { Lineage } from '../../kv/history/lineage.ts'
+import type { LogIndex, NodeId } from '../../raft/types.ts'
+import type { Peer, Refusal } from '../../transport/transport.ts'
+
+/** The first rule that applies decides. A peer to which none applies is admitted. */
+const RULES = [
+  { name: 'otherLineage', applies: hasOtherLineage, atHandshake: otherLineage },
+] as const satisfies readonly Rule[]
+
+export type RuleName = (typeof RULES)[number]['name']
+
+export type Admission =
+  | { readonly type: 'admit'; readonly rule?: RuleName }
+  | { readonly type: 'refuse'; readonly rule: RuleName; readonly refusal: Refusal }
+
+interface Rule {
+  readonly name: string
+  readonly applies: (hello: Peer, facts: Facts) => boolean
+  readonly atHandshake: 'admit' | ((hello: Peer, facts: Facts) => Refusal)
+}
+
+export interface Facts {
+  readonly own: OwnDisk
+  readonly record: DiskRecord
+}
+
+/** This node's data directory. */
+export interface OwnDisk {
+  readonly id: NodeId
+  readonly lineage: Pick<Lineage, 'compare'>
+  /** The level that the state has reached. */
+  readonly featureLevel: number
+  /** The directory was made for a founder, and not to join a running cluster. */
+  readonly isFounder: boolean
+  /** The node has `--join`. */
+  readonly canJoin: boolean
+  /** The node has neither voted nor stored an entry. */
+  readonly isEmpty: boolean
+  /** A restore created the directory. */
+  readonly isRestored: boolean
+  /** The node has neither voted nor stored an entry since then. */
+  readonly isJustRestored: boolean
+}
+
+/** What this node knows of the member's data directory. An incarnation is 0 if its source has none. */
+export interface DiskRecord {
+  /** The incarnation that this node last admitted, if any. */
+  readonly remembered: number | undefined
+  /** This node has seen that directory participate. */
+  readonly hasParticipated: boolean
+  /** The incarnation in the newest configuration that this node has seen committed. */
+  readonly committed: number
+  /** The newest configuration that is certain to be committed, even right after a restart. */
+  readonly settled: { readonly index: LogIndex; readonly incarnation: number }
+  /** The newest configuration in the log. */
+  readonly latest: { readonly index: LogIndex; readonly incarnation: number; readonly isVoter: boolean }
+}
+
+/** Decides on a peer that has just sent its Hello. */
+export function admissionOf(hello: Peer, facts: Facts): Admission {
+  for (const { applies, atHandshake, name: rule } of RULES) {
+    if (!applies(hello, facts)) continue
+    if (typeof atHandshake === 'string') return { type: atHandshake, rule }
+    return { type: 'refuse', rule, refusal: atHandshake(hello, facts) }
+  }
+  return { type: 'admit' }
+}
+
+// ---- conditions ----
+
+/** Clusters that were founded with the same settings have the same id, but not the same lineage. */
+function hasOtherLineage({ lineage }: Peer, { own }: Facts): boolean {
+  return own.lineage.compare(lineage) === 'different'
+}
+
+// ---- refusals ----
+
+function otherLineage({ id }: Peer, { own }: Facts): Refusal {
+  const reason =
+    `${[id, own.id].sort().join(' and ')} have the data of different clusters with the same name, ` +
+    'such as an earlier installation or another restore: move the wrong data directory away, and restart its ' +
+    'node with --join'
+  return { reason, verdict: 'otherLineage' }
+}
