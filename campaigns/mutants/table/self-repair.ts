@@ -56,9 +56,9 @@ export const SELF_REPAIR: readonly Mutant[] = [
       'Data directories that the cluster has replaced are only refused, so a majority of them serves old data',
     edits: [
       {
-        file: 'src/replica/peers/peers.ts',
-        find: 'if (this.#isRetired(peer))',
-        replace: 'if (this.#isRetired(peer) && peer.isNew)',
+        file: 'src/replica/peers/admission.ts',
+        find: 'applies: isRetired,',
+        replace: 'applies: (hello: Peer, facts: Facts) => isRetired(hello, facts) && hello.isNew,',
       },
     ],
     caughtBy: selfRepair(40),

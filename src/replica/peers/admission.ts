@@ -7,6 +7,7 @@ import type { Peer, Refusal } from '../../transport/transport.ts'
 /** The first rule that applies decides. A peer to which none applies is admitted. */
 const RULES = [
   { name: 'otherLineage', applies: hasOtherLineage, atHandshake: otherLineage },
+  { name: 'retiredDisk', applies: isRetired, atHandshake: retiredDisk },
 ] as const satisfies readonly Rule[]
 
 export type RuleName = (typeof RULES)[number]['name']
@@ -75,6 +76,20 @@ function hasOtherLineage({ lineage }: Peer, { own }: Facts): boolean {
   return own.lineage.compare(lineage) === 'different'
 }
 
+/**
+ * The peer's data directory was the member's once, and the cluster has replaced it since. Such directories still count
+ * each other as voters, so refusing them is not enough: a majority of them would elect a leader.
+ *
+ * The configuration is all the memory that this needs, so even a node that never saw the directory can tell.
+ */
+function isRetired(hello: Peer, { own, record: { latest, settled } }: Facts): boolean {
+  const { admittedAt = 0, incarnation, joined, lineage, recordedAt = 0 } = hello
+  // Indexes can be compared only within one lineage. A directory that joined cannot vote until it is recorded.
+  if (own.lineage.compare(lineage) !== 'same' || (joined && recordedAt === 0)) return false
+  if (settled.incarnation === 0 || Math.max(admittedAt, recordedAt) >= settled.index) return false
+  return incarnation !== settled.incarnation && incarnation !== latest.incarnation
+}
+
 // ---- refusals ----
 
 function otherLineage({ id }: Peer, { own }: Facts): Refusal {
@@ -83,4 +98,8 @@ function otherLineage({ id }: Peer, { own }: Facts): Refusal {
     'such as an earlier installation or another restore: move the wrong data directory away, and restart its ' +
     'node with --join'
   return { reason, verdict: 'otherLineage' }
+}
+
+function retiredDisk({ id }: Peer): Refusal {
+  return { reason: `${id} runs on a data directory that the cluster has replaced`, verdict: 'retired' }
 }
