@@ -3,11 +3,13 @@
 import type { Lineage } from '../../kv/history/lineage.ts'
 import type { LogIndex, NodeId } from '../../raft/types.ts'
 import type { Peer, Refusal } from '../../transport/transport.ts'
+import { describePassedLevel } from './feature-levels.ts'
 
 /** The first rule that applies decides. A peer to which none applies is admitted. */
 const RULES = [
   { name: 'otherLineage', applies: hasOtherLineage, atHandshake: otherLineage },
   { name: 'retiredDisk', applies: isRetired, atHandshake: retiredDisk },
+  { name: 'levelTooLow', applies: isBelowLevel, atHandshake: levelTooLow },
 ] as const satisfies readonly Rule[]
 
 export type RuleName = (typeof RULES)[number]['name']
@@ -90,6 +92,11 @@ function isRetired(hello: Peer, { own, record: { latest, settled } }: Facts): bo
   return incarnation !== settled.incarnation && incarnation !== latest.incarnation
 }
 
+/** The log may have entries that the peer cannot apply. */
+function isBelowLevel({ featureLevel }: Peer, { own }: Facts): boolean {
+  return featureLevel < own.featureLevel
+}
+
 // ---- refusals ----
 
 function otherLineage({ id }: Peer, { own }: Facts): Refusal {
@@ -102,4 +109,8 @@ function otherLineage({ id }: Peer, { own }: Facts): Refusal {
 
 function retiredDisk({ id }: Peer): Refusal {
   return { reason: `${id} runs on a data directory that the cluster has replaced`, verdict: 'retired' }
+}
+
+function levelTooLow({ id, featureLevel }: Peer, { own }: Facts): Refusal {
+  return { reason: describePassedLevel(id, featureLevel, own.featureLevel) }
 }
