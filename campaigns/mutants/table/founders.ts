@@ -45,9 +45,9 @@ export const FOUNDERS: readonly Mutant[] = [
       'Empty founders take a restored node for proof that the cluster has formed, and elect each other',
     edits: [
       {
-        file: 'src/replica/peers/peers.ts',
-        find: `peer.isNew && !peer.joined && this.#deps.isJustRestored()`,
-        replace: `peer.isNew && peer.joined && this.#deps.isJustRestored()`,
+        file: 'src/replica/peers/admission.ts',
+        find: `isNew && !joined && own.isJustRestored`,
+        replace: `isNew && joined === true && own.isJustRestored`,
       },
     ],
     caughtBy: recovery(),

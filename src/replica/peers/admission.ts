@@ -10,6 +10,7 @@ const RULES = [
   { name: 'otherLineage', applies: hasOtherLineage, atHandshake: otherLineage },
   { name: 'retiredDisk', applies: isRetired, atHandshake: retiredDisk },
   { name: 'levelTooLow', applies: isBelowLevel, atHandshake: levelTooLow },
+  { name: 'lacksRestoredData', applies: isEmptyBesideRestored, atHandshake: lacksRestoredData },
 ] as const satisfies readonly Rule[]
 
 export type RuleName = (typeof RULES)[number]['name']
@@ -97,6 +98,11 @@ function isBelowLevel({ featureLevel }: Peer, { own }: Facts): boolean {
   return featureLevel < own.featureLevel
 }
 
+/** Empty founders would take a restored node for proof that the cluster has formed, and might then elect each other. */
+function isEmptyBesideRestored({ isNew, joined }: Peer, { own }: Facts): boolean {
+  return isNew && !joined && own.isJustRestored
+}
+
 // ---- refusals ----
 
 function otherLineage({ id }: Peer, { own }: Facts): Refusal {
@@ -113,4 +119,11 @@ function retiredDisk({ id }: Peer): Refusal {
 
 function levelTooLow({ id, featureLevel }: Peer, { own }: Facts): Refusal {
   return { reason: describePassedLevel(id, featureLevel, own.featureLevel) }
+}
+
+function lacksRestoredData({ id }: Peer): Refusal {
+  const reason =
+    `${id} lacks the restored data, which a majority of the nodes must have: ` +
+    `stop ${id}, empty its data directory, and run the same \`balsa restore\` there with --node ${id}`
+  return { reason }
 }

@@ -42,11 +42,3 @@ export class ClusterFormation {
     if (!this.#needsAll) this.pendingFounders.clear()
   }
 }
-
-/** The reason why a restored node refuses an empty founder. */
-export function lacksRestoredData(id: NodeId): string {
-  return (
-    `${id} lacks the restored data, which a majority of the nodes must have: ` +
-    `stop ${id}, empty its data directory, and run the same \`balsa restore\` there with --node ${id}`
-  )
-}
