@@ -11,6 +11,7 @@ const RULES = [
   { name: 'retiredDisk', applies: isRetired, atHandshake: retiredDisk },
   { name: 'levelTooLow', applies: isBelowLevel, atHandshake: levelTooLow },
   { name: 'lacksRestoredData', applies: isEmptyBesideRestored, atHandshake: lacksRestoredData },
+  { name: 'bothUnused', applies: areBothUnused, atHandshake: 'admit' },
 ] as const satisfies readonly Rule[]
 
 export type RuleName = (typeof RULES)[number]['name']
@@ -101,6 +102,11 @@ function isBelowLevel({ featureLevel }: Peer, { own }: Facts): boolean {
 /** Empty founders would take a restored node for proof that the cluster has formed, and might then elect each other. */
 function isEmptyBesideRestored({ isNew, joined }: Peer, { own }: Facts): boolean {
   return isNew && !joined && own.isJustRestored
+}
+
+/** A founder may be wiped before the cluster has formed. If it has formed elsewhere, those nodes refuse the disk. */
+function areBothUnused({ isNew, joined }: Peer, { own }: Facts): boolean {
+  return own.isFounder && own.canJoin && own.isEmpty && isNew && !joined
 }
 
 // ---- refusals ----
