@@ -12,6 +12,7 @@ const RULES = [
   { name: 'levelTooLow', applies: isBelowLevel, atHandshake: levelTooLow },
   { name: 'lacksRestoredData', applies: isEmptyBesideRestored, atHandshake: lacksRestoredData },
   { name: 'bothUnused', applies: areBothUnused, atHandshake: 'admit' },
+  { name: 'restoredLate', applies: isRestoredLate, atHandshake: 'admit' },
 ] as const satisfies readonly Rule[]
 
 export type RuleName = (typeof RULES)[number]['name']
@@ -107,6 +108,12 @@ function isEmptyBesideRestored({ isNew, joined }: Peer, { own }: Facts): boolean
 /** A founder may be wiped before the cluster has formed. If it has formed elsewhere, those nodes refuse the disk. */
 function areBothUnused({ isNew, joined }: Peer, { own }: Facts): boolean {
   return own.isFounder && own.canJoin && own.isEmpty && isNew && !joined
+}
+
+/** The peer may have been restored only after this node, which was not, had met it with an empty disk. */
+function isRestoredLate({ restored }: Peer, { own, record }: Facts): boolean {
+  if (!restored || own.isRestored || !own.isFounder) return false
+  return !record.hasParticipated && record.latest.incarnation === 0
 }
 
 // ---- refusals ----
