@@ -226,8 +226,8 @@ export const FAST_WRITES: readonly Mutant[] = [
     edits: [
       {
         file: 'src/replica/peers/peers.ts',
-        find: `(this.#isMembersDisk(id, incarnation, peer.recordedAt) && !this.#posesAsFounder(peer))`,
-        replace: `!this.#posesAsFounder(peer)`,
+        find: `this.#isMembersDisk(id, incarnation, peer.recordedAt)`,
+        replace: `incarnation > 0`,
       },
     ],
     caughtBy: COUNTEREXAMPLES,

@@ -13,6 +13,7 @@ const RULES = [
   { name: 'lacksRestoredData', applies: isEmptyBesideRestored, atHandshake: lacksRestoredData },
   { name: 'bothUnused', applies: areBothUnused, atHandshake: 'admit' },
   { name: 'restoredLate', applies: isRestoredLate, atHandshake: 'admit' },
+  { name: 'posesAsFounder', applies: posesAsFounder, atHandshake: otherDisk },
 ] as const satisfies readonly Rule[]
 
 export type RuleName = (typeof RULES)[number]['name']
@@ -116,6 +117,12 @@ function isRestoredLate({ restored }: Peer, { own, record }: Facts): boolean {
   return !record.hasParticipated && record.latest.incarnation === 0
 }
 
+/** A directory that was made to join cannot be a founder's own, even if this node has never seen that one. */
+function posesAsFounder({ joined, recordedAt }: Peer, { own, record: { latest } }: Facts): boolean {
+  if (!joined || recordedAt || !own.isFounder) return false
+  return latest.isVoter && latest.incarnation === 0
+}
+
 // ---- refusals ----
 
 function otherLineage({ id }: Peer, { own }: Facts): Refusal {
@@ -138,5 +145,15 @@ function lacksRestoredData({ id }: Peer): Refusal {
   const reason =
     `${id} lacks the restored data, which a majority of the nodes must have: ` +
     `stop ${id}, empty its data directory, and run the same \`balsa restore\` there with --node ${id}`
+  return { reason }
+}
+
+function otherDisk({ id }: Peer): Refusal {
+  // The message omits the incarnations, so that an impostor cannot retry with the right one.
+  const reason =
+    `${id} has a different data directory than the one this cluster knows: ` +
+    `it was wiped or replaced, and may have lost votes and acknowledgments. ` +
+    `Unless self-repair replaces it, restart ${id} with its old directory, ` +
+    `or accept the new one with: balsa members replace ${id}`
   return { reason }
 }
