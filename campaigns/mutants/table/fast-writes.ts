@@ -225,9 +225,9 @@ export const FAST_WRITES: readonly Mutant[] = [
     mistake: 'A node that lost its disk votes in the place of the old one',
     edits: [
       {
-        file: 'src/replica/peers/peers.ts',
-        find: `this.#isMembersDisk(id, incarnation, peer.recordedAt)`,
-        replace: `incarnation > 0`,
+        file: 'src/replica/peers/admission.ts',
+        find: `applies: hasOtherDisk,`,
+        replace: `applies: (hello: Peer, facts: Facts) => hasOtherDisk(hello, facts) && hello.incarnation === 0,`,
       },
     ],
     caughtBy: COUNTEREXAMPLES,

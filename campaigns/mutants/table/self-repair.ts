@@ -31,9 +31,9 @@ export const SELF_REPAIR: readonly Mutant[] = [
     mistake: 'A node that was down during a replacement refuses the new disk, even when that is the leader',
     edits: [
       {
-        file: 'src/replica/peers/peers.ts',
-        find: 'if (recordedAt > index) return true',
-        replace: 'if (recordedAt > index + Infinity) return true',
+        file: 'src/replica/peers/admission.ts',
+        find: 'if (recordedAt > latest.index) return false',
+        replace: 'if (recordedAt > latest.index + Infinity) return false',
       },
     ],
     caughtBy: tests('replica/membership/self-repair'),

@@ -14,6 +14,7 @@ const RULES = [
   { name: 'bothUnused', applies: areBothUnused, atHandshake: 'admit' },
   { name: 'restoredLate', applies: isRestoredLate, atHandshake: 'admit' },
   { name: 'posesAsFounder', applies: posesAsFounder, atHandshake: otherDisk },
+  { name: 'otherDisk', applies: hasOtherDisk, atHandshake: otherDisk },
 ] as const satisfies readonly Rule[]
 
 export type RuleName = (typeof RULES)[number]['name']
@@ -121,6 +122,22 @@ function isRestoredLate({ restored }: Peer, { own, record }: Facts): boolean {
 function posesAsFounder({ joined, recordedAt }: Peer, { own, record: { latest } }: Facts): boolean {
   if (!joined || recordedAt || !own.isFounder) return false
   return latest.isVoter && latest.incarnation === 0
+}
+
+/** The peer's data directory is not the one that the cluster has on record for the member. */
+export function hasOtherDisk(
+  { incarnation, recordedAt = 0 }: Pick<Peer, 'incarnation' | 'recordedAt'>,
+  { record: { committed, latest, remembered } }: Facts,
+): boolean {
+  // This node missed the replacement, and the peer may be the leader that it needs to hear of it from. The peer has
+  // the committed entry, so it neither votes for a node without it nor follows an earlier leader.
+  if (recordedAt > latest.index) return false
+  // The change was committed, but this node may need this same peer to learn of that, for example after a restart.
+  if (latest.incarnation === remembered) return incarnation !== remembered
+  if (incarnation === latest.incarnation && recordedAt > 0) return false
+  // A voter cannot change disks, so its record holds even before it is committed.
+  const ofVoter = latest.isVoter ? latest.incarnation : 0
+  return incarnation !== (ofVoter || committed || (remembered ?? incarnation))
 }
 
 // ---- refusals ----
