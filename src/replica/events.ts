@@ -59,6 +59,8 @@ export class ReplicaEvents {
    * installed.
    */
   readonly archiveAndStandby = new Topic<() => void>(this)
+  /** `machine.featureLevel` may have changed: a FeatureLevel entry was applied, or a snapshot was installed. */
+  readonly featureLevel = new Topic<() => void>(this)
   /** The role, term or leader changed. */
   readonly status = new Topic<(status: RoleStatus) => void>(this)
   /** The cluster's ids or a peer's client address changed. */

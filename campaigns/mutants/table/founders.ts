@@ -70,9 +70,9 @@ export const FOUNDERS: readonly Mutant[] = [
     mistake: "A leader accepts replies from a member's old disk until its replacement is committed",
     edits: [
       {
-        file: 'src/replica/peers/peers.ts',
-        find: `isSuperseded = configured !== 0`,
-        replace: `isSuperseded = configured < 0`,
+        file: 'src/replica/peers/admission.ts',
+        find: `isLeader && latest.incarnation !== 0`,
+        replace: `isLeader && latest.incarnation < 0`,
       },
     ],
     caughtBy: tests('replica/peers/peers'),

@@ -5,33 +5,58 @@ import type { LogIndex, NodeId } from '../../raft/types.ts'
 import type { Peer, Refusal } from '../../transport/transport.ts'
 import { describePassedLevel } from './feature-levels.ts'
 
-/** The first rule that applies decides. A peer to which none applies is admitted. */
+/**
+ * The first rule that applies decides, and a peer to which none applies is admitted. A rule with `whileConnected` is
+ * applied again whenever the facts change. The others depend on parts of the Hello that are soon out of date.
+ */
+// prettier-ignore
 const RULES = [
+  // It has the data of another cluster with the same name.
   { name: 'otherLineage', applies: hasOtherLineage, atHandshake: otherLineage },
+  // It runs on a disk that the cluster has replaced, and must stop.
   { name: 'retiredDisk', applies: isRetired, atHandshake: retiredDisk },
-  { name: 'levelTooLow', applies: isBelowLevel, atHandshake: levelTooLow },
+  // It cannot apply the log's entries.
+  { name: 'levelTooLow', applies: isBelowLevel, atHandshake: levelTooLow, whileConnected: 'refuse' },
+  // It is an empty founder, and this node has just been restored.
   { name: 'lacksRestoredData', applies: isEmptyBesideRestored, atHandshake: lacksRestoredData },
+  // In these two cases, its earlier disk has promised this node nothing, so it may have another.
   { name: 'bothUnused', applies: areBothUnused, atHandshake: 'admit' },
   { name: 'restoredLate', applies: isRestoredLate, atHandshake: 'admit' },
+  // In these two, it is not on the member's disk, and may have lost votes and acknowledgments.
   { name: 'posesAsFounder', applies: posesAsFounder, atHandshake: otherDisk },
-  { name: 'otherDisk', applies: hasOtherDisk, atHandshake: otherDisk },
+  { name: 'otherDisk', applies: hasOtherDisk, atHandshake: otherDisk, whileConnected: 'ignore' },
+  // This node leads, and has begun to replace the peer's disk.
+  { name: 'supersededDisk', applies: isSuperseded, atHandshake: 'ignore', whileConnected: 'ignore' },
 ] as const satisfies readonly Rule[]
 
 export type RuleName = (typeof RULES)[number]['name']
 
+export const RULE_NAMES: readonly RuleName[] = RULES.map(({ name }) => name)
+
+/** An ignored peer stays connected, but its messages do not count. */
 export type Admission =
   | { readonly type: 'admit'; readonly rule?: RuleName }
+  | { readonly type: 'ignore'; readonly rule: RuleName }
   | { readonly type: 'refuse'; readonly rule: RuleName; readonly refusal: Refusal }
+
+/** What becomes of a peer that is already connected. One that is refused must repeat its handshake to learn why. */
+export interface Standing {
+  readonly type: Admission['type']
+  readonly rule?: RuleName
+}
 
 interface Rule {
   readonly name: string
   readonly applies: (hello: Peer, facts: Facts) => boolean
-  readonly atHandshake: 'admit' | ((hello: Peer, facts: Facts) => Refusal)
+  /** A function gives the reason for a refusal. */
+  readonly atHandshake: 'admit' | 'ignore' | ((hello: Peer, facts: Facts) => Refusal)
+  readonly whileConnected?: 'ignore' | 'refuse'
 }
 
 export interface Facts {
   readonly own: OwnDisk
   readonly record: DiskRecord
+  readonly isLeader: boolean
 }
 
 /** This node's data directory. */
@@ -73,6 +98,14 @@ export function admissionOf(hello: Peer, facts: Facts): Admission {
     if (typeof atHandshake === 'string') return { type: atHandshake, rule }
     return { type: 'refuse', rule, refusal: atHandshake(hello, facts) }
   }
+  return { type: 'admit' }
+}
+
+/** Decides on a peer that was admitted with this Hello, by the facts as they are now. */
+export function standingOf(hello: Peer, facts: Facts): Standing {
+  for (const rule of RULES)
+    if ('whileConnected' in rule && rule.applies(hello, facts))
+      return { type: rule.whileConnected, rule: rule.name }
   return { type: 'admit' }
 }
 
@@ -125,8 +158,8 @@ function posesAsFounder({ joined, recordedAt }: Peer, { own, record: { latest } 
 }
 
 /** The peer's data directory is not the one that the cluster has on record for the member. */
-export function hasOtherDisk(
-  { incarnation, recordedAt = 0 }: Pick<Peer, 'incarnation' | 'recordedAt'>,
+function hasOtherDisk(
+  { incarnation, recordedAt = 0 }: Peer,
   { record: { committed, latest, remembered } }: Facts,
 ): boolean {
   // This node missed the replacement, and the peer may be the leader that it needs to hear of it from. The peer has
@@ -138,6 +171,14 @@ export function hasOtherDisk(
   // A voter cannot change disks, so its record holds even before it is committed.
   const ofVoter = latest.isVoter ? latest.incarnation : 0
   return incarnation !== (ofVoter || committed || (remembered ?? incarnation))
+}
+
+/**
+ * A leader tracks a member's new disk from the moment that it appends the change, and would take the old one's replies
+ * for its progress. Other nodes wait for the commit, because the old disk may lead if the change is lost.
+ */
+function isSuperseded({ incarnation }: Peer, { isLeader, record: { latest } }: Facts): boolean {
+  return isLeader && latest.incarnation !== 0 && latest.incarnation !== incarnation
 }
 
 // ---- refusals ----

@@ -312,7 +312,7 @@ function drivenParts(
   )
   const applied = new AppliedLog(state)
   for (const topic of [events.advanced, events.replaced]) topic.subscribe(applied.advanced.bind(applied))
-  events.ticked.subscribe(peers.recheckLevels.bind(peers))
+  events.featureLevel.subscribe(() => peers.reconsider())
   peers.onFailure((error) => driver.fail(error))
   memory?.onFailure((error) => driver.fail(error))
   switchToSegments({ checkpointer, directory, events, state }, (error) => driver.fail(error))

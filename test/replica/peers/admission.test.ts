@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
 import { configurationOf } from '../../../src/raft/configuration.ts'
+import { RULE_NAMES, type RuleName } from '../../../src/replica/peers/admission.ts'
 import type { Peer } from '../../../src/transport/transport.ts'
 import { ELECTION_MS, Fixture, n2, PROMISE, starts } from '../support/peers-of-n1.ts'
 
@@ -61,7 +62,7 @@ async function handshake(n1: Fixture, hello: Peer): Promise<Outcome> {
 
 /** A rule, the facts, how n2's Hello differs from that of disk 7, and the outcome if the rule applies or just does not. */
 // prettier-ignore
-const ROWS: readonly (readonly [string, readonly Fact[], Partial<Peer>, Outcome])[] = [
+const ROWS: readonly (readonly [RuleName, readonly Fact[], Partial<Peer>, Outcome])[] = [
   ['otherLineage', ['has an identity'], { lineage: OTHER.encoded }, 'refuse'],
   ['otherLineage', ['has an identity'], { lineage: OWN.encoded }, 'admit'],
   ['otherLineage', [], { lineage: OTHER.encoded }, 'admit'],
@@ -110,9 +111,21 @@ describe('the handshake of n2', () => {
     const hello = Object.keys(changes).join(', ') || 'nothing'
     it(`${rule}: ${outcome} if n1 ${facts.join(', ') || 'knows nothing'}, and its Hello differs in ${hello}`, async () => {
       const n1 = await n1That(facts)
-      assert.equal(await handshake(n1, { ...n2(7), ...changes }), outcome)
+      const peer = { ...n2(7), ...changes }
+      const admission = n1.peers.admissionOf(peer)
+      assert.equal(await handshake(n1, peer), outcome)
+      assert.equal(admission.type, outcome)
+      const admits = rule === 'bothUnused' || rule === 'restoredLate'
+      assert.equal(admission.rule === rule, (outcome === 'admit') === admits, `decided by ${admission.rule}`)
     })
   }
+
+  it('has, for every rule, a row that admits and one that does not', () => {
+    for (const name of RULE_NAMES) {
+      const rows = ROWS.filter(([rule]) => rule === name)
+      assert.equal(new Set(rows.map(([, , , outcome]) => outcome === 'admit')).size, 2, name)
+    }
+  })
 
   it('is refused for an older copy of the right disk, but not for the starts of an earlier disk', async () => {
     const n1 = await n1That(['has seen disk 7 take part'])
@@ -134,9 +147,11 @@ describe('a connected peer is treated like a new one', () => {
       const n1 = await n1That([])
       assert.equal(await handshake(n1, hello), 'admit')
       for (const fact of facts) FACTS[fact](n1)
-      const isDropped = !(await counts(n1)) || n1.reconnected.includes('n2')
-      assert.ok(isDropped)
-      assert.notEqual(await handshake(await n1That(['remembers disk 7', ...facts]), hello), 'admit')
+      assert.equal(await counts(n1), false)
+      assert.deepEqual(n1.reconnected, rule === 'levelTooLow' ? ['n2'] : [])
+      const other = await n1That(['remembers disk 7', ...facts])
+      assert.equal(other.peers.admissionOf(hello).rule, rule)
+      assert.notEqual(await handshake(other, hello), 'admit')
     })
 
   for (const [name, undo] of [

@@ -128,10 +128,12 @@ describe('peers', () => {
       assert.equal(peers.view().find(({ id }) => id === 'n2')?.connected, staysConnected)
     })
 
-  it('that are added back with an older release must repeat their handshake', async () => {
-    const { clock, members, peers, reconnected } = await Fixture.create()
+  it('that are added back after the feature level has passed theirs must repeat their handshake', async () => {
+    const fixture = await Fixture.create()
+    const { clock, members, peers, reconnected } = fixture
     peers.connected({ ...n2(7), featureLevel: 0 })
     members.changed([{ index: 5, configuration: configurationOf(['n1', 'n3']) }])
+    fixture.applyLevel(1)
     await clock.settle()
     assert.deepEqual(reconnected, [])
     members.changed([{ index: 6, configuration: configurationOf(['n1', 'n2', 'n3']) }])
@@ -139,15 +141,21 @@ describe('peers', () => {
     assert.deepEqual(reconnected, ['n2'])
   })
 
-  it('that connected before the feature level passed theirs must repeat their handshake', async () => {
-    const { machine, peers, reconnected } = await Fixture.create()
-    peers.connected({ ...n2(7), featureLevel: 0 })
-    peers.recheckLevels()
-    assert.deepEqual(reconnected, [])
-    machine.featureLevel = 1
-    peers.recheckLevels()
-    assert.deepEqual(reconnected, ['n2'])
-  })
+  for (const when of ['before', 'while'])
+    it(`that connect ${when} the feature level passes theirs must repeat their handshake, once`, async () => {
+      const fixture = await Fixture.create()
+      const { clock, peers, reconnected } = fixture
+      const older = { ...n2(7), featureLevel: 0 }
+      assert.equal(await peers.admit(older), undefined)
+      if (when === 'before') peers.connected(older)
+      await clock.settle()
+      assert.deepEqual(reconnected, [])
+      fixture.applyLevel(1)
+      if (when === 'while') peers.connected(older)
+      peers.leaderChanged('n3')
+      await clock.settle()
+      assert.deepEqual(reconnected, ['n2'])
+    })
 
   it('that connect concurrently under one name are not both treated as the first', async () => {
     const { peers } = await Fixture.create()

@@ -99,7 +99,7 @@ export class Fixture {
 
   applyLevel(level: number): void {
     this.machine.featureLevel = level
-    this.peers.recheckLevels()
+    this.peers.reconsider()
   }
 
   /** Admits and connects n2. */
