@@ -91,7 +91,11 @@ export const CLOCKS: readonly Mutant[] = [
   mutant(
     'doubt-is-silent',
     'A restore to a time at which the clock was wrong gives no warning',
-    ['src/backup/archive/reader/cut.ts', `if (!isSound) disputed.push(run)`, ``],
+    [
+      'src/backup/archive/reader/cut.ts',
+      `const disputed = candidates.slice(earlier + 1)`,
+      `const disputed = candidates.slice(earlier, 0)`,
+    ],
     READER,
   ),
   mutant(

@@ -1,54 +1,12 @@
 import { PROBATION_MS } from '../../../common/clock-witness.ts'
 import { DamagedDataError, InvalidArgumentError } from '../../../common/errors.ts'
-import { type Credibility, isBelieved, ORDER_TOLERANCE_MS, rateTimes } from '../../../common/time-order.ts'
+import { isBelieved, ORDER_TOLERANCE_MS } from '../../../common/time-order.ts'
 import type { RevisionRecord } from '../../../wire/recovery/revision-record.ts'
-import type { Base, Catalog, Span } from '../catalog.ts'
+import type { Span } from '../catalog.ts'
+import { type Bracket, isEarlier, isLater, type Mark, type RatedTime, rateInOrder, widen } from './marks.ts'
 
-// Finds where a time falls in an archive. Any of the archive's times may come from a wrong clock, so none decides
-// alone. The objects' names narrow the search, and the records in between settle it.
-
-/** An object's claim that the cluster had reached a revision by a time. */
-export interface Mark {
-  readonly revision: number
-  readonly timeMs: number
-  readonly rating: Credibility
-  /** Undefined for a segment. */
-  readonly base: Base | undefined
-}
-
-/** Lists the marks in the order of their revisions. A time after `nowMs` is taken for wrong. */
-export function marksOf({ bases, segments }: Catalog, nowMs: number): Mark[] {
-  const marks = [
-    ...bases.map((base) => ({ revision: base.revision, timeMs: base.timeMs, base })),
-    ...segments
-      .filter(({ last }) => last >= bases[0]!.revision)
-      .map(({ last, timeMs }) => ({ revision: last, timeMs, base: undefined })),
-  ].sort((a, b) => a.revision - b.revision || a.timeMs - b.timeMs)
-  const times = marks.map(({ timeMs }) => timeMs)
-  const ratings = rateTimes(times, nowMs)
-  return marks.map((mark, i) => ({ ...mark, rating: ratings[i]! }))
-}
-
-/** The undisputed marks around a time. */
-export interface Bracket {
-  readonly before: Mark | undefined
-  /** The second one after the time, because the first may be ahead by too little to contradict another name. */
-  readonly after: Mark | undefined
-  /** A record that follows `before` with an earlier time than this is from a clock that was behind. */
-  readonly floorMs: number
-}
-
-export function bracketOf(marks: readonly Mark[], atMs: number): Bracket {
-  const sound = marks.filter(({ rating }) => rating === 'sound')
-  const later = sound.findIndex(({ timeMs }) => timeMs > atMs)
-  const count = later < 0 ? sound.length : later
-  const [before, after] = [sound[count - 1], sound[count + 1]]
-  if (before === undefined) return { before, after, floorMs: 0 }
-  const between = marks.slice(marks.indexOf(before) + 1, after && marks.indexOf(after))
-  const wasSetBack = between.some(({ timeMs }) => timeMs < before.timeMs - ORDER_TOLERANCE_MS)
-  // A record can also be older than an earlier name because its writer, or a standby, lagged.
-  return { before, after, floorMs: before.timeMs - (wasSetBack ? ORDER_TOLERANCE_MS : PROBATION_MS) }
-}
+// Finds where a time falls among the records of a bracket: after the last one that is certain to be earlier, and before
+// the first one that is certain to be later. Those in between are doubtful.
 
 /** The place among the records at which the clock passed a time. */
 export interface Cut {
@@ -62,93 +20,150 @@ export interface Cut {
   readonly undated: number
   /** The revision of a change of users that has no time, and may be on either side. */
   readonly undatedAccess: number | undefined
+  /** False if nothing in the bracket is certain to be earlier, so that the doubt may begin before it. */
+  readonly hasSoundStart: boolean
 }
 
-/** Consecutive records of one kind, from the same second and the same side of the time. */
-interface Run {
-  readonly kind: 'change' | 'event' | 'access'
+/**
+ * Consecutive records of one kind, from the same second and the same side of the time. A gap stands for the revisions
+ * that are missing before a base, and has the base's time.
+ */
+export interface Run {
+  readonly kind: 'change' | 'event' | 'access' | 'gap'
   readonly first: number
   revision: number
   sequence: number | undefined
   timeMs: number | undefined
 }
 
-/**
- * Reads records until the bracket ends, and finds a time among them.
- *
- * @param nowMs the reader's time, or Infinity if it cannot be compared with the archive's
- */
-export async function findCut(
-  records: AsyncIterable<RevisionRecord>,
-  atMs: number,
-  { before, after, floorMs }: Bracket,
-  nowMs: number,
-): Promise<Cut> {
-  const runs = await readRuns(records, atMs, after?.revision ?? Infinity)
-  const dated = runs.filter(({ timeMs }) => timeMs !== undefined)
-  const times = dated.map(({ timeMs }) => timeMs!)
-  const ratings = new Map(rateTimes(times, after?.timeMs ?? nowMs).map((rating, i) => [dated[i]!, rating]))
-  let reached: Run | undefined
-  let undated = 0
-  let undatedAccess: number | undefined
-  let disputed: Run[] = []
-  let hasDisputedEvent = false
-  let isPast = false
-  for (const run of runs) {
-    const { kind, revision, timeMs } = run
-    const rating = ratings.get(run)
-    if (timeMs === undefined || rating === undefined) {
-      if (kind === 'change' && !isPast) undated = revision
-      if (kind === 'access' && !isPast) undatedAccess = revision
-      continue
-    }
-    // Either this record or the name of its segment has a wrong time.
-    const contradictsName =
-      before !== undefined &&
-      (kind === 'change' ? run.first <= before.revision : revision < before.revision) &&
-      timeMs > before.timeMs + ORDER_TOLERANCE_MS
-    const isTooEarly = revision > (before?.revision ?? 0) && timeMs < floorMs
-    const isSound = rating === 'sound' && !contradictsName && !isTooEarly
-    if (isSound && timeMs > atMs && (kind === 'change' ? revision : revision + 1) > (before?.revision ?? 0))
-      break
-    if (isSound && timeMs <= atMs) disputed = []
-    if (!isSound) disputed.push(run)
-    hasDisputedEvent ||= !isSound && kind !== 'change'
-    if (isPast || !isBelieved(rating) || contradictsName) continue
-    if (timeMs <= atMs) [reached, undatedAccess] = [run, undefined]
-    else isPast = !isSound
+/** `index` is its place among all runs. */
+type DatedRun = Run & RatedTime & { readonly index: number }
+
+/** Finds a time, and widens the bracket until its start is sound. */
+export async function findCut(bracket: Bracket, read: (bracket: Bracket) => Promise<Run[]>): Promise<Cut> {
+  let cut = cutOf(await read(bracket), bracket)
+  for (let wider = bracket; !cut.hasSoundStart;) {
+    wider = widen(wider)
+    const runs = await read(wider).catch(ignoreUnreadable)
+    if (runs === undefined) break
+    cut = cutOf(runs, wider)
   }
+  return cut
+}
+
+/** Records that are only read for comparison may be damaged, or need another key. */
+export function ignoreUnreadable(error: unknown): undefined {
+  if (error instanceof DamagedDataError || error instanceof InvalidArgumentError) return undefined
+  throw error
+}
+
+function cutOf(runs: readonly Run[], bracket: Bracket): Cut {
+  const { atMs, before } = bracket
+  const dated = rateRuns(runs, bracket)
+  const isNamed = (run: Run): boolean => before !== undefined && precedes(run, before)
+  const isNameSound = !dated.some(
+    (run) => isNamed(run) && run.rating !== 'wrong' && run.timeMs > before!.timeMs + ORDER_TOLERANCE_MS,
+  )
+  const later = dated.findIndex((run) => isLater(run, atMs) && !isNamed(run) && run.kind !== 'gap')
+  const candidates = later < 0 ? dated : dated.slice(0, later)
+  const earlier = candidates.findLastIndex((run) => isEarlier(run, atMs) || (isNameSound && isNamed(run)))
+  const disputed = candidates.slice(earlier + 1)
+
+  // Among the disputed runs, the likelier side of each contradiction decides.
+  const stop =
+    disputed.find((run) => isBelieved(run.rating) && run.timeMs > atMs && !isNamed(run)) ?? dated[later]
+  const reached = dated
+    .slice(0, stop && dated.indexOf(stop))
+    .findLast((run) => isEarlier(run, atMs) || (isBelieved(run.rating) && run.timeMs <= atMs))
+  const undated = runs.slice(0, stop?.index).map((run) => (run.timeMs === undefined ? run : undefined))
+  const hasDisputedEvent = candidates.some((run) => !hasChanges(run) && (run.mayBeAhead || run.mayBeBehind))
   return {
     revision: reached?.revision,
     lastEvent: hasDisputedEvent ? (reached?.sequence ?? 0) : undefined,
     doubtful: disputed[0] && { first: disputed[0].first, last: disputed.at(-1)!.revision },
-    undated,
-    undatedAccess,
+    undated: undated.findLast((run) => run?.kind === 'change')?.revision ?? 0,
+    undatedAccess: undated.slice(reached?.index).findLast((run) => run?.kind === 'access')?.revision,
+    hasSoundStart: isNameSound || earlier >= 0,
   }
 }
 
-/** Reads up to a revision, and then on to the first record after the time, because segments may be written late. */
-async function readRuns(records: AsyncIterable<RevisionRecord>, atMs: number, upTo: number): Promise<Run[]> {
+/** Compares the runs that have a time with each other, and with the names. */
+function rateRuns(runs: readonly Run[], { before, marks, nowMs }: Bracket): DatedRun[] {
+  const dated = runs.flatMap((run, index) =>
+    run.timeMs === undefined ? [] : { ...run, index, timeMs: run.timeMs },
+  )
+  const names = marks.filter(
+    (mark, i) => mark.rating !== 'wrong' && !isOutlier(mark, marks[i - 1], marks[i + 1]),
+  )
+  const end = runs.at(-1)?.revision ?? 0
+  // The names beyond the records show how long the times went on after a jump.
+  const times = [...dated, ...names.filter(({ revision }) => revision > end)].map(({ timeMs }) => timeMs)
+  const rated = rateInOrder(times, nowMs)
+  const ceilings = names.map(({ timeMs }) => timeMs + ORDER_TOLERANCE_MS)
+  for (let i = names.length - 2; i >= 0; i--) ceilings[i] = Math.min(ceilings[i]!, ceilings[i + 1]!)
+  let [covering, preceding, floorMs] = [0, 0, -Infinity]
+  return dated.map((run, i) => {
+    const head = { ...run, revision: run.first }
+    while (covering < names.length && !precedes(head, names[covering]!)) covering++
+    for (; preceding < names.length && names[preceding]!.revision < run.first; preceding++)
+      floorMs = Math.max(floorMs, floorOf(names[preceding]!, before))
+    const { mayBeAhead, mayBeBehind, rating } = rated[i]!
+    return {
+      ...run,
+      rating,
+      mayBeAhead: mayBeAhead || run.timeMs > (ceilings[covering] ?? Infinity),
+      mayBeBehind: mayBeBehind || run.timeMs < floorMs,
+    }
+  })
+}
+
+/** A record that follows a name with an earlier time than this may be from a clock that was behind. */
+function floorOf(mark: Mark, before: Mark | undefined): number {
+  if (mark === before && mark.mayBeAhead) return mark.timeMs - ORDER_TOLERANCE_MS
+  // It can also be older because the archive's writer, or a standby, lagged.
+  return isBelieved(mark.rating) ? mark.timeMs - PROBATION_MS : -Infinity
+}
+
+/** One name far behind two neighbors that agree: it would take two similar jumps for it to be the right one. */
+function isOutlier({ rating, timeMs }: Mark, previous?: Mark, next?: Mark): boolean {
+  if (previous === undefined || next === undefined || isBelieved(rating)) return false
+  return timeMs < previous.timeMs - PROBATION_MS && previous.timeMs <= next.timeMs && !next.mayBeAhead
+}
+
+function hasChanges({ kind }: Run): boolean {
+  return kind === 'change' || kind === 'gap'
+}
+
+/** True if a run happened before the object was named. Events may go on at the object's revision. */
+function precedes(run: Run, mark: Mark): boolean {
+  return hasChanges(run) ? run.revision <= mark.revision : run.revision < mark.revision
+}
+
+/** Reads to the end of a bracket, and then on to the first record after the time, because segments may be late. */
+export async function readRuns(
+  records: AsyncIterable<RevisionRecord>,
+  { after, atMs, before }: Bracket,
+): Promise<Run[]> {
   const runs: Run[] = []
   const periodOf = (ms: number | undefined): number | undefined => ms && Math.ceil((ms - atMs) / 1000)
-  let hasLater = false
+  let isPast = false
   try {
     for await (const { changes, revision, rights, sequence, timeMs } of records) {
-      const isLater = timeMs !== undefined && timeMs > atMs
+      const seemsLater = timeMs !== undefined && timeMs > atMs
       // Events without a number have no certain order.
-      if (changes.length === 0 && sequence === undefined && (isLater || timeMs === undefined)) continue
-      if (isLater && revision > upTo) break
-      hasLater = isLater
+      if (changes.length === 0 && sequence === undefined && (seemsLater || timeMs === undefined)) continue
+      isPast = seemsLater
       const kind = changes.length > 0 ? 'change' : rights === undefined ? 'event' : 'access'
       const last = runs.at(-1)
-      if (last?.kind === kind && periodOf(last.timeMs) === periodOf(timeMs))
+      const endsAtName = last !== undefined && last.revision === before?.revision && revision > last.revision
+      if (last?.kind === kind && periodOf(last.timeMs) === periodOf(timeMs) && !endsAtName)
         Object.assign(last, { revision, sequence, timeMs })
       else runs.push({ kind, first: revision, revision, sequence, timeMs })
+      if (isPast && after !== undefined && revision > after.revision) break
     }
   } catch (error) {
-    // What follows the time is only read for comparison, so it may be damaged or need another key.
-    if (!hasLater || !(error instanceof DamagedDataError || error instanceof InvalidArgumentError))
-      throw error
+    if (!isPast) throw error
+    ignoreUnreadable(error)
   }
   return runs
 }

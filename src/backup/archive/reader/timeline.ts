@@ -4,7 +4,8 @@ import { Lineage } from '../../../kv/history/lineage.ts'
 import type { RevisionRecord } from '../../../wire/recovery/revision-record.ts'
 import type { Archive } from '../archive.ts'
 import { type Base, type Catalog, catalogOf, reachOf, type Span, spansOf } from '../catalog.ts'
-import { bracketOf, type Cut, findCut, type Mark, marksOf } from './cut.ts'
+import { type Cut, findCut, ignoreUnreadable, readRuns, type Run } from './cut.ts'
+import { type Bracket, bracketOf, isEarlier, isLater, type Mark, marksOf } from './marks.ts'
 
 /** A past state of the archived cluster, and the base backup to rebuild it from. */
 export interface RestorePoint {
@@ -119,33 +120,17 @@ export class Timeline {
    * Finds the restore point that includes all changes up to a time and none after it, or the likeliest one if a clock
    * was wrong around then. Throws like `atRevision`, and also if missing timestamps make the result ambiguous.
    */
-  atTime(untilMs: number, newestBase = Infinity): Promise<RestorePoint> {
-    return this.#atTime(untilMs, -1, newestBase)
-  }
-
-  async #atTime(untilMs: number, oldestBase: number, newestBase: number): Promise<RestorePoint> {
+  async atTime(untilMs: number, newestBase = Infinity): Promise<RestorePoint> {
     const time = this.#formatTime(untilMs)
-    const nowMs = this.#nowFor(untilMs)
-    const marks = marksOf(this.catalog, nowMs)
-    const bracket = bracketOf(marks, untilMs)
-    const bases = marks.filter(
-      ({ base, revision }) => base && oldestBase <= revision && revision <= newestBase,
-    )
-    const isEarlier = ({ rating, timeMs }: Mark): boolean => rating === 'sound' && timeMs <= untilMs
-    // The time of a base does not matter once a later revision is known to be early enough.
-    const baseFor = (revision = -1): Mark | undefined =>
-      bases.findLast((mark) => mark.revision < revision || isEarlier(mark))
-    const start = baseFor(bracket.before?.revision) ?? bases[0]
-    if (start === undefined) throw this.#tooOldError(time)
-    const reach = reachOf(this.catalog, start.revision)
-    const named = Math.max(start.revision, Math.min(reach, bracket.before?.revision ?? 0))
-    const startsLater = start.timeMs > untilMs && named === start.revision
-    if (startsLater && start.rating === 'sound') throw this.#tooOldError(time)
-    // The records of the last earlier segment may contradict its name.
-    const { first = Infinity } = this.catalog.segments.find(({ last }) => last === named) ?? {}
-    const from = Math.max(start.revision, Math.min(named, first - 1))
-    const cut = await findCut(this.archive.records(from, reach, start.base), untilMs, bracket, nowMs)
-    if (startsLater && cut.revision === undefined) throw this.#tooOldError(time)
+    const bracket = bracketOf(this.catalog, untilMs, this.#nowFor(untilMs))
+    const bases = bracket.marks.filter(({ base, revision }) => base && revision <= newestBase)
+    if (bases.length === 0 || (bracket.before === undefined && isLater(bases[0]!, untilMs)))
+      throw this.#tooOldError(time)
+    const cut = await findCut(bracket, (each) => this.#readBracket(each, bases))
+    const start = baseFor(bases, bracket.before?.revision ?? 0, untilMs)
+    const named = this.#revisionNamedBy(bracket, start)
+    if (start.timeMs > untilMs && named === start.revision && cut.revision === undefined)
+      throw this.#tooOldError(time)
     // An event can also have a later revision than the last change, on a standby or after a promotion.
     const revision = Math.max(named, cut.revision ?? 0)
     if (cut.undated > revision) {
@@ -160,23 +145,45 @@ export class Timeline {
           `Pass --revision ${revision} to include that change, or an earlier revision to exclude it.`,
       )
     }
-    if (revision === reach && reach < this.end.revision) {
-      // The names after the gap are later, or in dispute because of a wrong clock.
-      const next = bases.find((mark) => mark.revision > reach)
-      const last = marks.findLast(({ rating, timeMs }) => rating === 'likely' && timeMs <= untilMs)
-      if (!next || !last || last.revision < next.revision) throw this.#gapError(time, reach)
-      const point = await this.#atTime(untilMs, next.revision, newestBase)
-      return { ...point, doubtful: { first: reach + 1, last: point.doubtful?.last ?? point.revision } }
-    }
+    const { first, last: reach } = spansOf(this.catalog).findLast(({ first }) => first <= revision)!
+    if (revision === reach && reach < this.end.revision) throw this.#gapError(time, reach)
     const { doubtful, lastEvent } = cut
+    const reaching = bases.filter((base) => base.revision >= first)
     return {
-      base: (baseFor(revision) ?? start).base!,
+      base: baseFor(reaching, revision, untilMs).base!,
       revision,
       untilMs,
       reached: this.end.revision,
       ...(doubtful && { doubtful }),
       ...(lastEvent !== undefined && { lastEvent }),
     }
+  }
+
+  /** Reads the records of a bracket. It goes on after a gap unless the base there is certain to be later. */
+  async #readBracket(bracket: Bracket, bases: readonly Mark[]): Promise<Run[]> {
+    let start = baseFor(bases, bracket.before?.revision ?? 0, bracket.atMs)
+    let from = Math.max(start.revision, this.#startOfSegmentAt(this.#revisionNamedBy(bracket, start)))
+    for (let runs: Run[] = []; ; from = start.revision) {
+      const reach = reachOf(this.catalog, start.revision)
+      runs = runs.concat(await readRuns(this.archive.records(from, reach, start.base), bracket))
+      const next = bases.find(({ revision }) => revision > reach)
+      if (next === undefined || (runs.at(-1)?.revision ?? from) < reach) return runs
+      const { revision, timeMs } = next
+      runs.push({ kind: 'gap', first: reach + 1, revision, sequence: undefined, timeMs })
+      if (isLater(next, bracket.atMs)) return runs
+      start = next
+    }
+  }
+
+  /** The revision that the names prove for a time, as far as a base reaches. */
+  #revisionNamedBy({ before }: Bracket, start: Mark): number {
+    return Math.max(start.revision, Math.min(reachOf(this.catalog, start.revision), before?.revision ?? 0))
+  }
+
+  /** The revision before the segment that ends at `revision`, if any. Its records may contradict its name. */
+  #startOfSegmentAt(revision: number): number {
+    const { first = Infinity } = this.catalog.segments.find(({ last }) => last === revision) ?? {}
+    return Math.min(revision, first - 1)
   }
 
   /**
@@ -198,21 +205,28 @@ export class Timeline {
       const from = Math.min(since?.revision ?? span.first, (since?.doubtful?.first ?? Infinity) - 1)
       const to = until ? Math.max(until.revision, until.undated, until.doubtful?.last ?? 0) : span.last
       if (from >= to) continue
+      // Times that are a little out of order occur only around the cut. Farther on, they come from a wrong clock.
+      let isAtCut = since?.doubtful === undefined
       for await (const record of this.archive.changes(from, to)) {
         const { timeMs = sinceMs } = record
-        const isJustBefore = timeMs < sinceMs && timeMs >= sinceMs - ORDER_TOLERANCE_MS
-        if (!isJustBefore) yield record
+        isAtCut &&= Math.abs(timeMs - sinceMs) <= ORDER_TOLERANCE_MS
+        if (!isAtCut || timeMs >= sinceMs) yield record
       }
     }
   }
 
   /** Finds a time among the key changes of a span. */
   async #cutChanges({ first, last }: Span, atMs: number): Promise<Cut & { readonly revision: number }> {
-    const nowMs = this.#nowFor(atMs)
-    const bracket = bracketOf(marksOf(this.catalog, nowMs), atMs)
-    const from = Math.max(first, Math.min(last, bracket.before?.revision ?? 0))
-    const cut = await findCut(this.archive.changes(from, last), atMs, bracket, nowMs)
-    return { ...cut, revision: cut.revision ?? from }
+    const bracket = bracketOf(this.catalog, atMs, this.#nowFor(atMs))
+    const namedBy = ({ before }: Bracket): number => Math.max(first, Math.min(last, before?.revision ?? 0))
+    const cut = await findCut(bracket, (each) => {
+      const readFrom = (from: number): Promise<Run[]> => readRuns(this.archive.changes(from, last), each)
+      const named = namedBy(each)
+      return readFrom(Math.max(first, this.#startOfSegmentAt(named))).catch(
+        (error: unknown) => ignoreUnreadable(error) ?? readFrom(named),
+      )
+    })
+    return { ...cut, revision: Math.max(namedBy(bracket), cut.revision ?? 0) }
   }
 
   /** Whoever asks for a time after the reader's own goes by another clock. */
@@ -237,4 +251,14 @@ export class Timeline {
         `and --revision ${next.revision} (${this.#formatTime(next.timeMs)}).`,
     )
   }
+}
+
+/**
+ * The newest of some bases from which to rebuild a revision, or else the oldest. One at that very revision may have
+ * events from after the time.
+ */
+function baseFor(bases: readonly Mark[], revision: number, atMs: number): Mark {
+  const isUsable = (base: Mark): boolean =>
+    base.revision < revision || (base.revision === revision && isEarlier(base, atMs))
+  return bases.findLast(isUsable) ?? bases[0]!
 }
