@@ -5,11 +5,9 @@ import { measureArchive } from './archive.ts'
 import { startBalsa } from './clusters/balsa.ts'
 import { measureKeyMemory } from './key-memory.ts'
 import type { KeyDistribution } from './keys.ts'
-import { measureLeases } from './leases.ts'
 import { measure, type MeasuredCluster, type MeasureOptions, type Row } from './measure.ts'
 import { compareTls, tlsTable } from './tls.ts'
 import { latencyPlot, mediansOf } from './rounds.ts'
-import { htmlReport } from './report.ts'
 import { tableOf } from './table.ts'
 import { listOf, oneOf, wholeNumber } from './option-parsers.ts'
 import { isFast, OPS } from './workload.ts'
@@ -21,11 +19,8 @@ interface Options extends MeasureOptions {
   readonly delay: number
   readonly tls?: boolean
   readonly json?: boolean
-  readonly report?: string
   readonly plot?: string
-  readonly console?: boolean
   readonly archive?: boolean
-  readonly leases?: number
   readonly keyMemory?: boolean
 }
 
@@ -82,20 +77,15 @@ const program = new Command('npm run bench --')
   .addOption(
     new Option('--grpc-js', 'run the clients and the traffic between nodes on grpc-js').conflicts([
       'tls',
-      'leases',
       'archive',
-      'console',
       'keyMemory',
     ]),
   )
   .option('--endpoints <list>', 'use a running cluster instead of starting one', listOf(String))
   .option('--base-port <port>', 'first port to try for the cluster', wholeNumber, 21_001)
   .option('--json', 'print one JSON object per line')
-  .option('--report <file>', 'also write an HTML report with plots to this file')
   .option('--plot <file>', 'also write a plot of the median latencies to this file (SVG)')
-  .option('--leases <n>', 'instead, measure one client keeping this many leases alive', wholeNumber)
   .option('--archive', 'instead, measure archiving --keys keys and restoring from the archive')
-  .option('--console', 'instead, measure the cost of ten console tabs, and how quickly they show a dead node')
   .option('--key-memory', 'measure the memory per key by adding --keys keys, instead of load')
   .action(bench)
 
@@ -103,12 +93,8 @@ await program.parseAsync()
 
 async function bench(options: Options): Promise<void> {
   const settings = { ...options, valueBytes: options.valueBytes[0]! }
-  if (options.leases !== undefined)
-    return printResults(options, await measureLeases({ leases: options.leases }, log))
   if (options.archive) return printResults(options, await measureArchive(settings, log))
   if (options.keyMemory) return printResults(options, await measureKeyMemory(options.keys))
-  if (options.console)
-    return printResults(options, await (await import('./console.ts')).measureConsole(options))
   if (options.tls) return tls(options)
   if (options.endpoints !== undefined) return load(options, { endpoints: options.endpoints, nodes: [] })
   const { nodes, basePort, delay: delayMs, ops } = options
@@ -137,16 +123,6 @@ async function load(options: Options, cluster: MeasuredCluster): Promise<void> {
   const medians = mediansOf(rows)
   if (!options.json) console.log(tableOf(medians))
   if (options.plot !== undefined) await writeFile(options.plot, latencyPlot(medians))
-  await report(options, medians)
-}
-
-async function report(options: Options, rows: readonly Row[]): Promise<void> {
-  if (options.report === undefined) return
-  const description =
-    `${options.nodes} nodes, Node ${process.version}, ${options.clients} client processes, ` +
-    `${options.keysDistribution} keys, ${options.seconds} s each.`
-  await writeFile(options.report, htmlReport(description, rows))
-  log(`wrote the report to ${options.report}`)
 }
 
 function printResults(options: Options, results: object): void {

@@ -19,8 +19,6 @@ export interface WatchLoad {
   readonly valueBytes: number
   readonly warmUp: number
   readonly seconds: number
-  /** The number of puts to send as fast as possible at the end, for `maxEventsPerSecond`. Default: none. */
-  readonly burst?: number
 }
 
 /** Times are in milliseconds. CPU time and memory are those of the node with the watches. */
@@ -41,12 +39,10 @@ export interface WatchBenchResult {
   /** The slowest put to another key while the watches open, and after all connections close simultaneously. */
   readonly slowestPutWhileOpening: number
   readonly slowestPutWhileClosing: number
-  readonly maxEventsPerSecond: number | undefined
 }
 
 /** Connections take turns to open this many watches, because real clients do not open theirs one after another. */
 const WATCHES_PER_ROUND = 5
-const BURST_IN_FLIGHT = 64
 /** Waiting ends after this long without progress, in milliseconds. */
 const STALL_MS = 10_000
 const CLOSING_MS = 1000
@@ -60,14 +56,14 @@ export async function measureWatchOf(
   load: WatchLoad,
   log: (text: string) => void,
 ): Promise<WatchBenchResult> {
-  const { watches, matches, rate, valueBytes, warmUp, seconds, burst = 0 } = load
+  const { watches, matches, rate, valueBytes, warmUp, seconds } = load
   const leader = await system.leader()
   const node = system.nodes.find(({ id }) => id !== leader.id) ?? leader
   const usage = () => usageOf(node.pid) ?? { cpuMs: NaN, rssBytes: NaN }
   const report = (text: string): void => log(`${system.name}, ${system.api} API: ${text}`)
-  const [firstMeasured, firstOfBurst] = [warmUp * rate, (warmUp + seconds) * rate]
+  const [firstMeasured, puts] = [warmUp * rate, (warmUp + seconds) * rate]
   using writer = new DisposableConnection(leader.address, { windowBytes: 2 ** 20 })
-  using watchers = new Watchers(system.api, node.address, load, firstOfBurst + burst)
+  using watchers = new Watchers(system.api, node.address, load, puts)
 
   const putNumber = (number: number): Promise<void> => {
     const value = Buffer.alloc(valueBytes, 'x')
@@ -89,24 +85,15 @@ export async function measureWatchOf(
   // An open loop: a late put does not delay the next, and its lateness counts as latency.
   const dueAt = (number: number): number => startedAt + (number * 1000) / rate
   let warm = opened
-  for (let number = 0; number < firstOfBurst && watchers.failure === undefined; number++) {
+  for (let number = 0; number < puts && watchers.failure === undefined; number++) {
     while (performance.now() < dueAt(number)) await sleep(dueAt(number) - performance.now())
     if (number === firstMeasured) warm = usage()
     if (number % rate === 0)
       report(`${number < firstMeasured ? 'warming up' : 'measuring'}, ${watchers.received} events so far`)
     putNumber(number).catch((error: Error) => watchers.failed(error.message))
   }
-  await watchers.waitForPuts(firstOfBurst)
+  await watchers.waitForPuts(puts)
   const cpuMs = usage().cpuMs - warm.cpuMs
-
-  const burstAt = performance.now()
-  let next = firstOfBurst
-  const putRest = async (): Promise<void> => {
-    while (next < firstOfBurst + burst) await putNumber(next++)
-  }
-  await Promise.all(Array.from({ length: BURST_IN_FLIGHT }, putRest))
-  await watchers.waitForPuts(next)
-  const burstMs = performance.now() - burstAt
   requireNone(watchers.arrivals.length - watchers.received, `events of ${system.name} were missing`)
   requireNone(watchers.unexpected, `events of ${system.name} arrived again, or at the wrong watch`)
 
@@ -117,7 +104,7 @@ export async function measureWatchOf(
   })
 
   const latencies = watchers.arrivals
-    .subarray(firstMeasured * matches, firstOfBurst * matches)
+    .subarray(firstMeasured * matches, puts * matches)
     .map((at, index) => at - dueAt(firstMeasured + Math.floor(index / matches)))
     .sort()
   return {
@@ -133,7 +120,6 @@ export async function measureWatchOf(
     openMs: startedAt - openedFrom,
     slowestPutWhileOpening,
     slowestPutWhileClosing,
-    maxEventsPerSecond: burst === 0 ? undefined : (burst * matches * 1000) / burstMs,
   }
 }
 

@@ -7,7 +7,7 @@ import { RANGE_KEYS } from '../workload.ts'
 import { startBalsa } from '../clusters/balsa.ts'
 import { BASELINE, type Contestant } from './contestants.ts'
 import { startEtcd } from '../clusters/etcd.ts'
-import { settle, unaryRun, type Op } from './pairs.ts'
+import { settle, unaryRun, type Op } from './unary-run.ts'
 import type { Scoreboard } from './scoreboard.ts'
 import { fill, type Cluster } from '../clusters/cluster.ts'
 import { Target, type Role } from './target.ts'
@@ -279,7 +279,7 @@ async function measureLoad(
     for (const target of rotated(targets, round)) {
       signal.throwIfAborted()
       await leaderChanged(context, target, `before "${row}"`)
-      const running = unaryRun(target.system, op, inFlight, round, {
+      const running = unaryRun(target.system, op, inFlight, {
         ...context,
         keys: op === 'range' ? LIST_KEYS : LOAD_KEYS,
         warmUp: round === 0 ? context.warmUp : 0,

@@ -6,7 +6,7 @@ import Table from 'cli-table3'
 import { Command } from 'commander'
 import { Clients } from '../clients.ts'
 import { startBalsa, type BalsaCluster } from '../clusters/balsa.ts'
-import { unaryRun, type Op } from '../etcd/pairs.ts'
+import { unaryRun, type Op } from '../etcd/unary-run.ts'
 import { checkPrerequisites } from '../etcd/preconditions.ts'
 import { eventually, fill } from '../clusters/cluster.ts'
 import { oneOf, wholeNumber } from '../option-parsers.ts'
@@ -100,7 +100,7 @@ async function load(
     if (options.unary) {
       startWarmUpTimer()
       const run = { keys, valueBytes, warmUp, seconds, dir, processes: 4 }
-      return (await unaryRun(cluster, op, inFlight, 1, run)).opsPerSecond
+      return (await unaryRun(cluster, op, inFlight, run)).opsPerSecond
     }
     await using clients = new Clients(1)
     const task = { endpoints: cluster.endpoints, op, inFlight, keys, valueBytes, percent: 0 }

@@ -17,7 +17,6 @@ export const BENCHMARKS = {
   restart: ['bench/restart.ts', 'the start of a node after many single writes'],
   profile: ['bench/profile/main.ts', 'CPU profile of the leader under load'],
   echo: ['bench/echo/main.ts', 'cost of an empty gRPC call'],
-  'keys-page': ['bench/keys-page.ts', "load time of the console's Keys page with a million keys"],
 }
 
 /** @type {Group} */

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Row } from '../../bench/measure.ts'
 import { escapeHtml, linePlot } from '../../bench/plot.ts'
-import { htmlReport } from '../../bench/report.ts'
 import { latencyPlot, mediansOf } from '../../bench/rounds.ts'
 import { tableOf } from '../../bench/table.ts'
 import { resultsOf, tlsTable } from '../../bench/tls.ts'
@@ -93,13 +92,5 @@ describe('a plot', () => {
     assert.equal(escapeHtml('<a href="x">&'), '&#60;a href=&#34;x&#34;&#62;&#38;')
     const svg = linePlot([{ name: '<script>', points }], { title: 'T', x: 'X', y: 'Y' })
     assert.doesNotMatch(svg, /<script>/)
-  })
-})
-
-describe('the report', () => {
-  it('has a plot for each figure, and the rows', () => {
-    const html = htmlReport('3 nodes', [row(16, 12_345), row(64, 20_000)])
-    assert.equal(html.match(/<svg /g)?.length, 4)
-    assert.match(html, /<td>mixed 30 %<\/td><td>256<\/td><td>16<\/td><td>12,345<\/td>/)
   })
 })

@@ -1,33 +1,16 @@
 import { randomBytes, randomInt } from 'node:crypto'
-import { BalsaClient } from '../../src/index.ts'
-import { closedLoop } from '../load.ts'
 import { waitUntilIdle, usageOf } from '../processes.ts'
-import type { BalsaCluster } from '../clusters/balsa.ts'
 import { unaryLoad, type UnaryResult } from './h2load.ts'
 import { RANGE_KEYS } from '../workload.ts'
 import { keyName, type Cluster } from '../clusters/cluster.ts'
 import type { NodeProcess } from '../clusters/node.ts'
 import { requireNone } from '../failed-run.ts'
 
-/** One system's results at one concurrency level, including its leader's resource usage. */
+/** One system's results at one concurrency level. */
 export interface Run {
-  readonly pair: number
-  readonly system: string
-  /** unary: h2load; library: the client library's closed loop. */
-  readonly load: 'unary' | 'library'
-  readonly op: string
-  readonly inFlight: number
   readonly opsPerSecond: number
-  readonly p50: number
-  readonly p95: number
-  readonly p99: number
-  readonly errors: number
   /** The leader's user and system CPU time, in microseconds per acknowledged operation. */
   readonly leaderCpuUs: number | undefined
-  /** The leader's resident set size at the end, in bytes. */
-  readonly leaderRssBytes: number | undefined
-  /** The same, excluding the executable and mapped files. */
-  readonly leaderOwnBytes: number | undefined
 }
 
 export interface RunOptions {
@@ -46,8 +29,6 @@ export interface RunOptions {
 
 export type Op = 'put' | 'get' | 'range'
 
-type Measurement = Omit<UnaryResult, 'p999' | 'dataBytes'>
-
 /**
  * Runs h2load against one node.
  * @throws Error if the responses are inconsistent
@@ -56,7 +37,6 @@ export async function unaryRun(
   system: Cluster,
   op: Op,
   inFlight: number,
-  pair: number,
   options: RunOptions,
 ): Promise<Run> {
   const method = system.kv[op]
@@ -73,7 +53,7 @@ export async function unaryRun(
     dir: options.dir,
   }
   if (options.warmUp > 0) await unaryLoad({ ...load, seconds: options.warmUp })
-  return observeRun(system, { pair, op, inFlight, load: 'unary' }, async () => {
+  return observeRun(system, { op, inFlight }, async () => {
     const result = await unaryLoad({ ...load, seconds: options.seconds })
     // A gRPC error has HTTP status 200 and no body.
     const values = { put: 0, get: 1, range: RANGE_KEYS }[op]
@@ -107,48 +87,15 @@ function randomRange(keys: number): { from: Buffer; to: Buffer } {
   return { from: keyName(number), to }
 }
 
-/**
- * Runs a closed loop through the client library, with uniformly chosen keys.
- * @throws Error if the responses are inconsistent
- */
-export async function libraryRun(
-  system: BalsaCluster,
-  op: Op,
-  inFlight: number,
-  pair: number,
-  options: RunOptions,
-): Promise<Run> {
-  await using client = new BalsaClient({ endpoints: [...system.endpoints] })
-  const keys = Array.from({ length: options.keys }, (_, i) => keyName(i))
-  const values = Array.from({ length: 256 }, () => randomBytes(options.valueBytes))
-  const pickRandom = <T>(items: readonly T[]): T => items[Math.floor(Math.random() * items.length)]!
-  const range = async (): Promise<void> => {
-    for await (const entry of client.scan(randomRange(options.keys), { limit: RANGE_KEYS })) void entry
-  }
-  const runs = {
-    put: () => client.put(pickRandom(keys), pickRandom(values)),
-    get: () => client.get(pickRandom(keys)),
-    range,
-  }
-  const run: () => Promise<unknown> = runs[op]
-  if (options.warmUp > 0) {
-    await closedLoop({ op, inFlight, warmUpMs: 0, measureMs: options.warmUp * 1000, run })
-  }
-  // Must be awaited here, because the client is closed when this function returns.
-  return await observeRun(system, { pair, op, inFlight, load: 'library' }, () =>
-    closedLoop({ op, inFlight, warmUpMs: 0, measureMs: options.seconds * 1000, run }),
-  )
-}
-
 async function observeRun(
   system: Cluster,
-  params: Pick<Run, 'pair' | 'inFlight' | 'load'> & { op: Op },
-  measure: () => Promise<Measurement>,
+  params: { op: Op; inFlight: number },
+  measure: () => Promise<UnaryResult>,
 ): Promise<Run> {
   const leader = await system.leader()
   const revision = await settledRevision(system)
   const before = usageOf(leader.pid)
-  const { opsPerSecond, p50, p95, p99, errors, acknowledged } = await measure()
+  const { opsPerSecond, errors, acknowledged } = await measure()
   const after = usageOf(leader.pid)
   const growth = (await system.revision()) - revision
   requireNone(errors, `calls to ${system.name} failed`)
@@ -161,14 +108,7 @@ async function observeRun(
     )
   }
   const cpu = before && after ? ((after.cpuMs - before.cpuMs) * 1000) / acknowledged : undefined
-  return {
-    ...params,
-    system: system.name,
-    ...{ opsPerSecond, p50, p95, p99, errors },
-    leaderCpuUs: cpu,
-    leaderRssBytes: after?.rssBytes,
-    leaderOwnBytes: after && after.rssBytes - after.fileBytes,
-  }
+  return { opsPerSecond, leaderCpuUs: cpu }
 }
 
 /** Returns the revision once it stops changing. Puts from the warm-up may still be applied after it ends. */
