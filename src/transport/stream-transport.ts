@@ -44,8 +44,6 @@ export interface TransportOptions {
   readonly maxUnsentBytes?: number
   /** The memory for the unacknowledged chunks of one snapshot. Default: what the receiver accepts. */
   readonly maxInFlightBytes?: number
-  /** A snapshot transfer is aborted after this many milliseconds without progress. Default: 30,000. */
-  readonly snapshotStallMs?: number
   /** The delay before redialing a peer that refused the connection, in milliseconds. Default: 5000. */
   readonly refusedBackoffMs?: number
   /** Uniform in [0, 1). Default: Math.random. */
@@ -60,6 +58,9 @@ const KEEPALIVES_PER_TIMEOUT = 10
 
 /** The minimum handshake timeout, in milliseconds. It includes the check of the peer, which writes to disk. */
 const MIN_HANDSHAKE_MS = 500
+
+/** A snapshot transfer is aborted after this long without progress. */
+const SNAPSHOT_STALL_MS = 30_000
 
 /** Maintains one stream to every peer. In each pair of nodes, the one whose id sorts first dials. */
 export class StreamTransport implements Transport {
@@ -101,7 +102,7 @@ export class StreamTransport implements Transport {
     this.#snapshots = new SnapshotStreams({
       ...shared,
       backoffMs: electionMs / 4,
-      stallMs: this.#options.snapshotStallMs ?? 30_000,
+      stallMs: SNAPSHOT_STALL_MS,
       maxInFlightBytes: this.#options.maxInFlightBytes ?? Infinity,
       dial: this.#options.dial,
     })
