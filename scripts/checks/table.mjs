@@ -103,6 +103,7 @@ export const CHECKS = [
   check('gate', 'slow', 'bugs that take real processes or many seeds', `${SLOW} --except ${Object.values(SLOWEST_TESTS).flat().join(',')}`, { needs: ['helm', 'strace'], timeoutMinutes: 70 }),
   check('gate', 'released-interfaces', "changes to a release's interfaces", 'npm test -- test/recorded/releases/ --timeout 300'),
   check('gate', 'verify', 'errors of types, lint, formatting and imports', 'npm run --silent verify', { usesOwnNode: true, timeoutMinutes: 40 }),
+  check('gate', 'linters', 'errors of lint in Go, Python and shell', 'node scripts/checks/linters.mjs', { needs: ['go', 'ruff', 'shellcheck'], usesOwnNode: true }),
   check('gate', 'sim', 'bugs between features in simulated clusters', campaign('sim --from SEED --seeds 200 --all-checks')),
   check('gate', 'sim-core', 'Raft and linearizability bugs in longer runs', campaign('sim --core --from SEED --seeds 300 --rate 8')),
   check('gate', 'sim-self-repair', "the same with lost disks and an operator's mistakes", campaign('sim --self-repair --from SEED --seeds 200 --rate 4 --all-checks')),
@@ -138,7 +139,6 @@ export const CHECKS = [
   check('disk', 'disk-faults', 'mishandled write errors', campaign('disk-faults'), { needs: ['strace'] }),
   check('disk', 'disk-space', 'space that is never reclaimed', campaign('disk-space --seed SEED')),
 
-  check('client', 'linters', 'errors of lint in Go, Python and shell', 'node scripts/checks/linters.mjs', { needs: ['go', 'ruff', 'shellcheck'], usesOwnNode: true }),
   check('client', 'slow-clients', 'bugs in commands, logins and TLS on real clusters', slowTests('slow-clients')),
   check('client', 'browser', 'bugs in the console', 'npm test -- test/browser', { needs: ['chromium'] }),
   check('client', 'failover', "errors that etcd's client sees when the leader fails", 'npm run --silent bench -- failover --systems balsa --parts faults --faults 12 --parallel 1 --no-latency-check', { needs: ['go'] }),
