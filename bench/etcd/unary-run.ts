@@ -33,12 +33,7 @@ export type Op = 'put' | 'get' | 'range'
  * Runs h2load against one node.
  * @throws Error if the responses are inconsistent
  */
-export async function unaryRun(
-  system: Cluster,
-  op: Op,
-  inFlight: number,
-  options: RunOptions,
-): Promise<Run> {
+export async function unaryRun(system: Cluster, op: Op, inFlight: number, options: RunOptions): Promise<Run> {
   const method = system.kv[op]
   const messages = Array.from({ length: Math.min(options.processes, inFlight) }, () =>
     method.requestSerialize(requestOf(system, op, options)),
