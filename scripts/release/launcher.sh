@@ -17,6 +17,8 @@ accepted_options() {
     case $word in
       --use-openssl-ca | --use-system-ca) echo "$word" ;;
       --dns-result-order=ipv[46]first | --dns-result-order=verbatim) echo "$word" ;;
+      --tls-cipher-list=*\"*) ;;
+      --tls-min-v1.3 | --tls-cipher-list=?*) echo "$word" ;;
     esac
     case $name in serve | cluster | restore | archive | check) ;; *) continue ;; esac
     case $word in

@@ -11,7 +11,12 @@ const HEAVY_OPTIONS = [
 ]
 
 /** Any command may need these to reach a node. */
-const NETWORK_OPTIONS = [/^--use-(openssl|system)-ca$/, /^--dns-result-order=(ipv[46]first|verbatim)$/]
+const NETWORK_OPTIONS = [
+  /^--use-(openssl|system)-ca$/,
+  /^--dns-result-order=(ipv[46]first|verbatim)$/,
+  /^--tls-min-v1\.3$/,
+  /^--tls-cipher-list=[^"]+$/,
+]
 
 /** @param {string} command */
 export function acceptedOptions(command, nodeOptions = '') {
@@ -28,6 +33,10 @@ export function applyNetworkOptions(options) {
   const order = options.findLast((option) => option.startsWith('--dns-result-order='))?.split('=')[1]
   if (order !== undefined)
     process.getBuiltinModule('node:dns').setDefaultResultOrder(/** @type {'verbatim'} */ (order))
+  const [ciphers] =
+    options.findLast((option) => option.startsWith('--tls-cipher-list='))?.match(/(?<==).+/) ?? []
+  if (ciphers !== undefined) process.getBuiltinModule('node:tls').DEFAULT_CIPHERS = ciphers
+  if (options.includes('--tls-min-v1.3')) process.getBuiltinModule('node:tls').DEFAULT_MIN_VERSION = 'TLSv1.3'
   const replacesBundled = options.includes('--use-openssl-ca')
   if (!replacesBundled && !options.includes('--use-system-ca')) return
   const tls = /** @type {Authorities} */ (/** @type {unknown} */ (process.getBuiltinModule('node:tls')))

@@ -63,6 +63,7 @@ describe("the Debian package's launcher", needs('linux'), () => {
     }
     const documented = ['--max-old-space-size=4096', '--enable-source-maps', '--inspect-port=9229']
     assert.deepEqual(acceptedOptions('serve', `-r x --inspect ${documented.join(' ')}`), documented)
-    assert.deepEqual(new Set(acceptedOptions('once', NODE_OPTIONS)), new Set(network))
+    const tls = ['--tls-min-v1.3', '--tls-cipher-list=1', '--tls-cipher-list=1G']
+    assert.deepEqual(new Set(acceptedOptions('once', NODE_OPTIONS)), new Set([...network, ...tls]))
   })
 })

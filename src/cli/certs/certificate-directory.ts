@@ -9,6 +9,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { basename, join } from 'node:path'
+import { certificatesIn, privateKeyIn, textOf } from '../../rpc/tls/pem.ts'
 import { makePrivateDirectory, PRIVATE_FILE_MODE } from '../../storage/private-directory.ts'
 import { UsageError } from '../failure.ts'
 import { Authority } from './authority.ts'
@@ -240,7 +241,7 @@ function readOrCreateKey(path: string): KeyObject {
 function readKey(path: string): KeyObject {
   const text = readFileSync(path)
   try {
-    return createPrivateKey(text)
+    return createPrivateKey(privateKeyIn(textOf(text)))
   } catch (error) {
     throw new UsageError(`${path} is not a valid private key: ${reasonOf(error)}`)
   }
@@ -259,7 +260,7 @@ function replace(path: string, text: string): void {
 
 function readCertificate(path: string): X509Certificate {
   try {
-    return new X509Certificate(readFileSync(path))
+    return certificatesIn(textOf(readFileSync(path)))[0]!
   } catch (error) {
     throw new UsageError(`cannot read the certificate ${path}: ${reasonOf(error)}`)
   }

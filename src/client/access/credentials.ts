@@ -2,8 +2,9 @@ import { readFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { createSecureContext, type SecureContext } from 'node:tls'
 import { diagnosisOf, InvalidArgumentError, UnauthenticatedError } from '../../common/errors.ts'
-import { type DialTls, PROTOCOL_OPTIONS } from '../../rpc/tls/dialer.ts'
+import type { DialTls } from '../../rpc/tls/dialer.ts'
 import { certificatesIn, privateKeyIn, textOf } from '../../rpc/tls/pem.ts'
+import { protocolOptions } from '../../rpc/tls/protocol.ts'
 import { CLIENT_NAME_HEADER, MAX_CLIENT_NAME_LENGTH } from '../../wire/admin/clients.ts'
 import { withContext } from '../calls/error-context.ts'
 import { MAX_TOKEN_LENGTH } from '../../wire/access/issuers.ts'
@@ -92,7 +93,7 @@ class ClientCertificates implements DialTls {
       key: key === undefined ? undefined : privateKey!.use(() => privateKeyIn(key)),
     }
     // This also detects a key that does not match the certificate.
-    return privateKey!.use(() => createSecureContext({ ...PROTOCOL_OPTIONS, ...files }))
+    return privateKey!.use(() => createSecureContext({ ...protocolOptions(), ...files }))
   }
 }
 

@@ -3,6 +3,7 @@ import type { Socket } from 'node:net'
 import { createServer, type Server as TlsServer, type TLSSocket } from 'node:tls'
 import { certificateOf, rejectionOf, type Certificate, type TlsRefusal } from './certificate.ts'
 import type { Credentials } from './credentials.ts'
+import { listenerCiphers } from './protocol.ts'
 
 /**
  * Maximum number of handshakes started per event loop turn. Each takes up to a millisecond of CPU time, and a leader
@@ -43,8 +44,12 @@ export class TlsAcceptor {
   constructor(credentials: Credentials, clientAuth: ClientAuthMode) {
     this.#credentials = credentials
     this.#clientAuth = clientAuth
-    // With session tickets, a client could resume a session after its certificate has expired.
-    const options = () => ({ ...credentials.options, secureOptions: constants.SSL_OP_NO_TICKET })
+    const options = () => ({
+      ...credentials.options,
+      ciphers: listenerCiphers(),
+      // With session tickets, a client could resume a session after its certificate has expired.
+      secureOptions: constants.SSL_OP_NO_TICKET,
+    })
     this.#server = createServer({
       ...options(),
       // In order of preference. gRPC needs HTTP/2, even behind proxies that support both.

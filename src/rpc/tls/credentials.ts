@@ -11,7 +11,8 @@ import type { Logger } from 'pino'
 import type { Clock, Timer } from '../../common/clock.ts'
 import { ConfigurationError } from '../../common/errors.ts'
 import { KEY_USAGES } from './certificate.ts'
-import { type DialTls, PROTOCOL_OPTIONS } from './dialer.ts'
+import type { DialTls } from './dialer.ts'
+import { protocolOptions } from './protocol.ts'
 import { certificatesIn, privateKeyIn, textOf } from './pem.ts'
 import { RevocationList } from './revocation-list.ts'
 
@@ -261,7 +262,7 @@ async function load({ flags, uses = ['server'], ...files }: CertificateFiles): P
     )
   }
   const options = {
-    ...PROTOCOL_OPTIONS,
+    ...protocolOptions(),
     cert: chain.join(''),
     key: privateKey,
     ca: ca === undefined ? undefined : authorities.map(String),

@@ -1,11 +1,5 @@
 import { isIP, type Socket } from 'node:net'
-import {
-  connect,
-  type PeerCertificate,
-  type SecureContext,
-  type SecureContextOptions,
-  type TLSSocket,
-} from 'node:tls'
+import { connect, type PeerCertificate, type SecureContext, type TLSSocket } from 'node:tls'
 import type { StreamStatus } from '../message-stream.ts'
 import { status } from '../status.ts'
 import { checkSharedIdentity, rejectionOf, type TlsRefusal } from './certificate.ts'
@@ -74,6 +68,11 @@ function statusOf(error: NodeJS.ErrnoException, name: string): StreamStatus {
       ...failure,
       details: 'the connection was closed during the TLS handshake; perhaps this port has no TLS',
     }
+  if (error.code === 'ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION' || error.code === 'ERR_SSL_UNSUPPORTED_PROTOCOL')
+    return {
+      ...failure,
+      details: 'the two sides have no version of TLS in common: Balsa needs 1.2, or 1.3 with --tls-min-v1.3',
+    }
   const details = `the TLS handshake failed: ${error.message}`
   return { ...failure, details, ...(isConnectionRefused(error) && { diagnosis: 'CONNECTION_REFUSED' }) }
 }
@@ -106,10 +105,3 @@ function configErrorOf(error: NodeJS.ErrnoException, name: string): TlsRefusal |
   }
   return undefined
 }
-
-/** TLS options shared by clients and servers. */
-export const PROTOCOL_OPTIONS: Readonly<SecureContextOptions> = Object.freeze({
-  minVersion: 'TLSv1.2',
-  // With OpenSSL 3.0's default list, each side of a handshake spends an extra 3 ms on groups that are never used.
-  ecdhCurve: 'X25519:P-256:P-384',
-} as const)

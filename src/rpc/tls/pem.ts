@@ -51,7 +51,11 @@ export function certificatesIn(pem: string): readonly X509Certificate[] {
  * password-protected.
  */
 export function privateKeyIn(pem: string): string {
-  const key = pem.slice(Math.max(0, pem.search(/-----BEGIN [A-Z ]*PRIVATE KEY-----/)))
+  const [, label = 'PRIVATE KEY', header] =
+    /-----BEGIN ([A-Z ]*PRIVATE KEY)-----\s*(Proc-Type:)?/.exec(pem) ?? []
+  if (label.startsWith('ENCRYPTED') || header !== undefined)
+    throw new Error('the key has a password: remove it with `openssl pkey -in FILE -out NEW_FILE`')
+  const key = blocksIn(pem, label)[0]!
   return createPrivateKey(key).export({ type: 'pkcs8', format: 'pem' }).toString()
 }
 
