@@ -31,10 +31,20 @@ export interface JsonPart {
 /** The maximum object length, in characters. Far larger than any entry. */
 const MAX_OBJECT_LENGTH = 128 * 1024 * 1024
 
-const [LINE_BREAK, SPACE, QUOTE, COMMA, COLON] = [10, 32, 34, 44, 58]
+const [LINE_BREAK, RETURN, SPACE, QUOTE, STAR, COMMA, SLASH, COLON] = [10, 13, 32, 34, 42, 44, 47, 58]
 const [OPEN_BRACKET, BACKSLASH, CLOSE_BRACKET, OPEN_BRACE, CLOSE_BRACE] = [91, 92, 93, 123, 125]
 /** Can also appear between concatenated files. */
 const BYTE_ORDER_MARK = 0xfeff
+
+/** Where the splitter is in a comment. A chunk can end anywhere, even between a slash and a star. */
+type CommentState = 'none' | 'afterSlash' | 'line' | 'block' | 'afterStar'
+
+function nextCommentState(state: CommentState, code: number): CommentState {
+  if (state === 'afterSlash') return code === SLASH ? 'line' : code === STAR ? 'block' : 'none'
+  if (state === 'line') return code === LINE_BREAK || code === RETURN ? 'none' : 'line'
+  if (state === 'afterStar' && code === SLASH) return 'none'
+  return code === STAR ? 'afterStar' : 'block'
+}
 
 /**
  * Splits text into JSON objects without parsing them. They may be one per line, span several lines (as from `jq`), or
@@ -50,6 +60,8 @@ export class JsonSplitter {
   #depth = 0
   #inString = false
   #isEscaped = false
+  readonly #hasComments: boolean
+  #comment: CommentState = 'none'
   /** True inside an array of objects. */
   #inArray = false
   /** The last non-whitespace character outside a string. */
@@ -61,9 +73,11 @@ export class JsonSplitter {
   /**
    * @param isEnvelope receives a top-level object up to the `[` of a field. If it returns true, the objects in that array are
    *   returned one by one, without any nulls, followed by the enclosing object with the array left empty.
+   * @param hasComments skips comments between objects. Those within an object stay in its text.
    */
-  constructor(isEnvelope?: (head: string) => boolean) {
+  constructor(isEnvelope?: (head: string) => boolean, { hasComments = false } = {}) {
     this.#isEnvelope = isEnvelope
+    this.#hasComments = hasComments
   }
 
   /** Returns the objects that end in this chunk of text. */
@@ -76,6 +90,19 @@ export class JsonSplitter {
         if (this.#isEscaped) this.#isEscaped = false
         else if (code === BACKSLASH) this.#isEscaped = true
         else if (code === QUOTE) this.#inString = false
+        continue
+      }
+      if (this.#comment !== 'none') {
+        const wasSlash = this.#comment === 'afterSlash'
+        this.#comment = nextCommentState(this.#comment, code)
+        if (!wasSlash || this.#comment !== 'none') {
+          if (code === LINE_BREAK) this.#line++
+          continue
+        }
+        if (this.#depth === 0) parts.push({ text: '/', line: this.#line })
+      }
+      if (code === SLASH && this.#hasComments) {
+        this.#comment = 'afterSlash'
         continue
       }
       if (code <= SPACE || code === BYTE_ORDER_MARK) {
@@ -135,6 +162,8 @@ export class JsonSplitter {
   /** Returns any unterminated object or array at the end of the input. */
   end(): JsonPart[] {
     if (this.#depth > 0) return [this.#finish('')]
+    // An unterminated comment may have swallowed objects.
+    if (this.#comment !== 'none' && this.#comment !== 'line') return [{ text: '/*', line: this.#line }]
     return this.#inArray ? [{ text: '[', line: this.#line }] : []
   }
 

@@ -71,7 +71,43 @@ describe('balsa import of records', () => {
         assert.deepEqual(world.calls.at(-1)![1], [['a', '1']])
       }
     })
+
+    it(`reads ${name} with a comment above any line, or with trailing commas`, async () => {
+      const rows = JSON.stringify(content, undefined, 2).split('\n')
+      const texts = rows.flatMap((_, at) =>
+        ['// "a" [b]', '/* {\n */'].map((comment) => rows.toSpliced(at, 0, comment).join('\r\n')),
+      )
+      for (const text of [...texts, rows.join('\n').replaceAll(/(?<![[{])\n *[\]}]/g, ',$&')])
+        for (const top of ['', '// staging\n']) {
+          const { code, errors, keys } = await run('dump.json', top + text, ['--prefix', 'p/'])
+          assert.deepEqual([code, keys], [0, { 'p/a': '1' }], `${top}${text}\n${errors}`)
+          const world = fakeWorld({ methods: accepting, stdin: Readable.from([...(top + text)]) })
+          assert.equal(await world.run('import', '-'), 0, world.stderr.text)
+          assert.deepEqual(world.calls.at(-1)![1], [['a', '1']])
+        }
+    })
   }
+
+  it('keeps what looks like a comment in a string, and refuses a stray slash or an open comment', async () => {
+    assert.deepEqual((await run('a', '{"key":"//a", /* " */ "value":"/* b */",}')).keys, { '//a': '/* b */' })
+    for (const rest of ['/\n', '/', `/* ${lines(...numbered(1))}`])
+      assert.match((await run('a', lines(...numbered(1)) + rest)).errors, /line [23]: expected a record/)
+  })
+
+  it('takes a single key and value with a comment or a trailing comma for settings', async () => {
+    for (const text of ['{"key":"a", /* b */ "value":"c"}', '{"key":"a","value":"c",}'])
+      assert.deepEqual((await run('a.json', text, ['--prefix', ''])).keys, { key: 'a', value: 'c' })
+  })
+
+  it('refuses an export that was turned into YAML, but not a list of settings with a key and a value', async () => {
+    const text = `# staging\n- key: a\n  flags: 0\n  value: ${base64('1')}\n`
+    const { code, errors, keys } = await run('a.yaml', text, ['--prefix', 'p/'])
+    assert.deepEqual([code, keys], [2, {}])
+    assert.match(errors, /looks like an export.*--format yaml/)
+    assert.equal((await run('a.yaml', text, ['--prefix', 'p/', '--format', 'yaml'])).code, 0)
+    const list = await run('a.yaml', '- key: a\n  value: b\n', ['--prefix', ''])
+    assert.deepEqual(list.keys, { '0/key': 'a', '0/value': 'b' })
+  })
 
   it('takes a single key and value below a comment for settings, and several for records', async () => {
     const one = await run('a.jsonc', `// app\n${lines(...numbered(1))}`, ['--prefix', ''])

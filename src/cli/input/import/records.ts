@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer'
+import stripJsonComments from 'strip-json-comments'
 import { type JsonPart, JsonSplitter, parseJson } from '../../../common/json.ts'
 import { TextError } from '../../../common/text.ts'
 import { decode } from '../values.ts'
@@ -118,7 +119,8 @@ function assertEncoded(items: readonly Item[]): void {
 
 /** Tells `JsonSplitter` whether the array that follows `head` holds the records. */
 export function isEnvelope(head: string): boolean {
-  if (head.length > MAX_ENVELOPE_HEAD || !/"(?:kvs|entries)"\s*:\s*$/.test(head)) return false
+  if (head.length > MAX_ENVELOPE_HEAD || !/"(?:kvs|entries)"\s*:\s*$/.test(stripJsonComments(head)))
+    return false
   return isEmptyEnvelope(tryParse(`${head}[]}`))
 }
 
@@ -165,14 +167,33 @@ function undoItemOf(fields: Fields, line: number, warn: Warn): Item {
 }
 
 async function* partsOf(chunks: AsyncIterable<string>): AsyncGenerator<JsonPart> {
-  const splitter = new JsonSplitter(isEnvelope)
+  const splitter = new JsonSplitter(isEnvelope, { hasComments: true })
   for await (const chunk of chunks) yield* splitter.split(chunk)
   yield* splitter.end()
 }
 
+/** True if the text is JSON without comments or trailing commas. */
+export function isPlainJson(text: string): boolean {
+  return plainJsonOf(text) === text
+}
+
+/** Comments and trailing commas become spaces, so positions stay the same. */
+function plainJsonOf(text: string): string {
+  return stripJsonComments(text, { trailingCommas: true })
+}
+
+/** Few records have a comment, and looking for one takes longer than parsing. */
+function parseRecord(text: string, line: number): unknown {
+  try {
+    return parseJson(text, line)
+  } catch {
+    return parseJson(plainJsonOf(text), line)
+  }
+}
+
 function tryParse(text: string): Fields {
   try {
-    return Object(JSON.parse(text)) as Fields
+    return Object(JSON.parse(plainJsonOf(text))) as Fields
   } catch {
     return {}
   }
@@ -180,7 +201,7 @@ function tryParse(text: string): Fields {
 
 function fieldsOf({ text, line }: JsonPart): Fields {
   try {
-    return Object(parseJson(text, line)) as Fields
+    return Object(parseRecord(text, line)) as Fields
   } catch (error) {
     if (error instanceof TextError) throw error
     throw lineError(line, `${EXPECTED}: ${(error as Error).message}${settingsHint(line)}`)

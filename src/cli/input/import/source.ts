@@ -5,7 +5,7 @@ import { UsageError } from '../../failure.ts'
 import { sourceName, textChunks, utf8OrLatin1 } from '../text-input.ts'
 import { envItems } from './env.ts'
 import { type Item, lineError, type Warn } from './item.ts'
-import { isEnvelope, looksLikeRecord, recordItems, isMarkedAsRecord } from './records.ts'
+import { isEnvelope, looksLikeRecord, recordItems, isMarkedAsRecord, isPlainJson } from './records.ts'
 import { propertiesItems } from './properties.ts'
 import { readLeadingComments } from './leading-comments.ts'
 
@@ -62,6 +62,7 @@ export async function* readItems(
     let items: AsyncIterable<Item> | Item[]
     if (format === 'json' || format === 'yaml' || format === 'env' || format === 'properties') {
       items = await settingsItems(chunksAfter(comments), format, warn, document)
+      if (format === 'yaml' && explicitFormat === undefined) assertNoExport(items)
       if (prefix === undefined)
         throw new UsageError(
           `${sourceName(path)} contains settings: pass --prefix, such as --prefix app/, or --prefix "" for none`,
@@ -94,7 +95,7 @@ async function detectFormat(
   const format = formatOfName(basename(path).toLowerCase())
   if (format === undefined) return undefined
   const isArray = head[0]!.startsWith('[')
-  const splitter = new JsonSplitter(isEnvelope)
+  const splitter = new JsonSplitter(isEnvelope, { hasComments: true })
   const parts = splitter.split(head[0]!)
   const partAt = async (index: number): Promise<string | undefined> => {
     while (parts.length <= index) {
@@ -110,8 +111,22 @@ async function detectFormat(
   // An array is more likely a list of malformed records than settings.
   if (!looksLikeRecord(first)) return format === 'json' && isArray && !hasComments ? undefined : format
   // Settings have comments more often than exports do, and may well be named "key" and "value".
-  const mayBeSettings = hasComments && !isArray && !isMarkedAsRecord(first)
+  const mayBeSettings = (hasComments || !isPlainJson(first)) && !isArray && !isMarkedAsRecord(first)
   return mayBeSettings && !looksLikeRecord((await partAt(1)) ?? '') ? format : undefined
+}
+
+/** Records are read only as JSON. As settings, their values would stay encoded, under keys such as `0/value`. */
+function assertNoExport(items: readonly Item[]): void {
+  const fields = items.flatMap(({ key, value }) => {
+    const name = /^(?:kvs\/|entries\/)?0\/([^/]+)$/.exec(key.toString())?.[1]
+    return name === undefined ? [] : [[name, value.toString()] as const]
+  })
+  const first = JSON.stringify(Object.fromEntries(fields))
+  if (looksLikeRecord(first) && isMarkedAsRecord(first))
+    throw lineError(
+      items[0]!.line,
+      'this looks like an export, but is not JSON. Convert it to JSON, or pass --format yaml to import it as settings',
+    )
 }
 
 function formatOfName(name: string): SettingsFormat | undefined {
