@@ -25,7 +25,7 @@ import { Staleness } from '../lifecycle/staleness.ts'
 import { Store } from '../store.ts'
 import { PeerAddresses } from '../peers/addresses.ts'
 import { warnOnceGrown } from '../peers/displacement.ts'
-import { warnIfLevelPassed } from '../peers/feature-levels.ts'
+import { logLevelRises, warnIfLevelPassed } from '../peers/feature-levels.ts'
 import { Peers } from '../peers/peers.ts'
 import { ServingGuard } from '../peers/serving-guard.ts'
 import type { LoadedReplica } from '../loading.ts'
@@ -207,6 +207,7 @@ function guardParts(
     initial,
   })
   if (config.maxFeatureLevel > 0) warnIfLevelPassed(config.maxFeatureLevel, { events, logger, state })
+  logLevelRises({ events, logger, state })
   warnOnceGrown(config, members, logger)
   const peers: Peers = new Peers(members, config.electionMs, {
     clock,

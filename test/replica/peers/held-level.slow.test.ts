@@ -4,6 +4,7 @@ import { describe, it } from 'node:test'
 import { generateIdentity, identityToRecipient } from 'age-encryption'
 import { type Level, NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import { startNode } from '../../../src/server/node.ts'
+import { oldestReleaseAt } from '../../../src/wire/releases.ts'
 import { balsa, balsaOk, realWorld } from '../../cli/support/balsa.ts'
 import { allFeatures, LiveCluster, peersOf, startLiveNode, launchMember } from '../../support/live-cluster.ts'
 import { BalsaClient } from '../../../src/index.ts'
@@ -31,7 +32,11 @@ describe('--max-feature-level', () => {
         reason: 'FEATURE_LEVEL_HELD',
         message: /": this feature requires feature level 10, .* held by n2 with/,
       })
-      assert.match((await balsa('status', '--endpoints', free.clientAddress)).text, /level is 9, held by n2/)
+      assert.match(
+        (await balsa('status', '--endpoints', free.clientAddress)).text,
+        /level is 9, held by n2[^]*Oldest release that can run this cluster: 0\.2\.0/,
+      )
+      assert.doesNotMatch(log, /has risen/)
     }
     {
       await using released = await start('n2', '0')
@@ -39,6 +44,8 @@ describe('--max-feature-level', () => {
       await client.increment('count', 1)
     }
     assert.doesNotMatch(log, /cannot hold/)
+    const rise = `has risen from 9 to ${NEWEST_LEVEL}: releases before ${oldestReleaseAt(NEWEST_LEVEL)} can no longer`
+    assert.equal(log.split(rise).length - 1, 2, 'once by each node')
     await using _late = await start('n2', '9')
     await client.increment('count', 1)
     assert.equal((await client.status()).nodes[0]!.featureLevel, NEWEST_LEVEL)

@@ -6,6 +6,7 @@ import { isRunning } from '../../../health/missing-status.ts'
 import { conditionOf, problemsOf } from '../../../health/problems.ts'
 import { archiveOf, followStatusOf } from '../../../health/progress.ts'
 import { describeArchive, describeStandby, summaryOf } from '../../../health/summaries.ts'
+import { oldestReleaseAt } from '../../../wire/releases.ts'
 import { accessAdvice } from '../../output/access-advice.ts'
 import type { Invocation } from '../../context.ts'
 import { ENDPOINTS_ADVICE, ExitCode } from '../../failure.ts'
@@ -46,7 +47,13 @@ export function addStatus(program: Command, invocation: Invocation): void {
         ...tables.map((columns) => `${tableOf(columns, paint)}\n`),
         ...lines([...problemLines(status), ...endpointLines(status)], 'bad'),
         ...lines(
-          [...voterLines(status), ...remedies(status), ...upgradeLines(status), ...fastWriteLines(status)],
+          [
+            ...voterLines(status),
+            ...remedies(status),
+            ...upgradeLines(status),
+            ...rollbackLines(status),
+            ...fastWriteLines(status),
+          ],
           'plain',
         ),
         ...lines(replicationLines(status), 'plain'),
@@ -207,10 +214,23 @@ function versionsOf({ nodes }: ClusterStatus): string[] {
   return [...new Set(nodes.flatMap((node) => versionOf(node) ?? []))]
 }
 
+function levelOf({ nodes }: ClusterStatus): number {
+  return Math.max(0, ...nodes.map(({ featureLevel }) => featureLevel ?? 0))
+}
+
+/** A line about how far the cluster can be rolled back. */
+function rollbackLines(status: ClusterStatus): string[] {
+  const level = levelOf(status)
+  const oldest = level === 0 ? undefined : oldestReleaseAt(level)
+  return oldest === undefined
+    ? []
+    : [`Oldest release that can run this cluster: ${oldest} (feature level ${level}).`]
+}
+
 /** A line about the upgrade in progress, if it is held or the nodes run different versions. */
 function upgradeLines(status: ClusterStatus): string[] {
   const versions = versionsOf(status)
-  const level = Math.max(...status.nodes.map(({ featureLevel }) => featureLevel ?? 0))
+  const level = levelOf(status)
   const holding = status.nodes.filter(({ maxFeatureLevel }) => maxFeatureLevel).map(({ id }) => id)
   const passed = status.nodes
     .filter(({ maxFeatureLevel = Infinity }) => maxFeatureLevel < level)

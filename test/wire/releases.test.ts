@@ -1,0 +1,15 @@
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { it } from 'node:test'
+import { NEWEST_LEVEL } from '../../src/wire/feature-level.ts'
+import { oldestReleaseAt } from '../../src/wire/releases.ts'
+
+it('the oldest release for a feature level agrees with the table in the manual', () => {
+  const manual = readFileSync(new URL('../../docs/upgrade.md', import.meta.url), 'utf8')
+  const rows = [...manual.matchAll(/^\| (\d+\.\d+\.\d+)[^|]*\| +(\d+) \|$/gm)]
+  assert.equal(Number(rows[0]![2]), NEWEST_LEVEL)
+  for (const [, release, level] of rows) {
+    assert.equal(oldestReleaseAt(Number(level)), release)
+    assert.notEqual(oldestReleaseAt(Number(level) + 1), release)
+  }
+})
