@@ -119,7 +119,20 @@ describe('control characters', () => {
     assert.deepEqual(files.filter(writesData), [])
   })
 
-  it('are written to a pipe unchanged', async () => {
+  it('cannot forge a version, an event or a key in a pipe', async () => {
+    const forged = 'x\n99\tforged\r\u2028\u0085'
+    const shown = 'x\\n99\tforged\\r\\u2028\\u0085'
+    const { revision } = await cluster.client.put(`f/${forged}`, forged, { ttlMs: 3_600_000 })
+    const { lease } = (await cluster.client.get(`f/${forged}`))!
+    assert.equal((await balsa(...at, 'history', `f/${forged}`)).text, `${revision}\t${shown}\n`)
+    assert.ok((await balsa(...at, 'lease', 'show', `${lease}`)).text.endsWith(`\nf/${shown}\n`))
+    const world = realWorld()
+    world.stdout.once('text', () => world.stdout.destroy())
+    const { text } = await balsaIn(world, ...at, 'watch', 'f/', '--from-revision', `${revision}`)
+    assert.equal(text, `${revision}\tf/${shown.replace('\t', '\\t')}\t${shown}\n`)
+  })
+
+  it('are written to a pipe unchanged by get and ls', async () => {
     assert.equal((await balsa(...at, 'get', '--prefix', 'a/')).text, `${KEY}\t${TEXT}\n`)
     assert.equal((await balsa(...at, 'ls', 'a/')).text, `${KEY}\n`)
     assert.deepEqual((await balsa(...at, 'get', '--raw', 'binary')).bytes, Buffer.of(0x9b, 0xff))

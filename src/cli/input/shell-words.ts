@@ -81,6 +81,11 @@ export function quote(word: string): string {
   return process.platform === 'win32' ? quoteForCmd(word) : quoteForSh(word)
 }
 
+/** Like `quote`, for a command's last argument, which must not be taken for an option. */
+export function quoteOperand(word: string): string {
+  return `${word.startsWith('-') ? '-- ' : ''}${quote(word)}`
+}
+
 /** Quotes a word for a POSIX shell, if necessary. */
 export function quoteForSh(word: string): string {
   return /^[A-Za-z0-9_@%+=:,./-]+$/.test(word) ? word : `'${escapeWithin("'", word)}'`

@@ -1,6 +1,6 @@
 // Terminals interpret control characters, so anyone who can write a key could clear a reader's screen, hide lines or
-// set the clipboard, and forge lines in a log. Messages are therefore always escaped, and data only on a terminal. The
-// escapes are JSON's, so escaping JSON output does not change its meaning.
+// set the clipboard, and forge lines in a log. Messages are therefore always escaped, and data on a terminal and in
+// lists of changes. The escapes are JSON's, so escaping JSON output does not change its meaning.
 
 /** Control characters, line separators, and bidirectional text controls. */
 const CONTROLS = /[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu
@@ -22,9 +22,12 @@ export function escapeText(text: string, { isTTY }: Destination): string {
   return text.replace(CONTROLS, (match) => (match === '\n' || match === '\t' ? match : escapeOf(match)))
 }
 
-/** Like `escapeText`, but for a field within a line, where newlines and tabs would look like extra rows and columns. */
-export function escapeField(text: string, { isTTY }: Destination): string {
-  return isTTY === true ? escapeLine(text) : text
+/**
+ * Escapes the last field of a line, where a line break would forge another line. A tab there forges nothing, so a pipe
+ * gets it as it is.
+ */
+export function escapeLastField(text: string, { isTTY }: Destination): string {
+  return text.replace(CONTROLS, (match) => (match === '\t' && isTTY !== true ? match : escapeOf(match)))
 }
 
 /** Escapes all control characters, for text that people read. */

@@ -79,6 +79,14 @@ describe('balsa once', needs('posix'), () => {
     assert.match((await once('migration', '--', 'false')).errors, /never expires/)
   })
 
+  it('gives a hint that works for an id that looks like an option', async () => {
+    await client.runOnce('-n', () => {})
+    const { errors } = await once('--', '-n', 'false')
+    const hint = /`balsa (job forget .*)`/.exec(errors)![1]!
+    assert.equal((await balsaIn(newWorld(), ...hint.split(' '))).exitCode, 0)
+    assert.equal(await stateOf('-n'), 'unknown')
+  })
+
   for (const [name, ...flags] of [['lock'], ['once'], ['once', '--lock', 'hung-too']] as const) {
     it(`stops a command after \`${[name, ...flags].join(' ')} --max-hold\``, async () => {
       const { ended, hadTime } = await startPolite(newWorld(), name, 'hung', ...flags, '--max-hold', '1s')

@@ -6,7 +6,7 @@ import { BalsaError } from '../../../common/errors.ts'
 import { type Invocation, print } from '../../context.ts'
 import { parseCount } from '../../input/option-values.ts'
 import { PrefixOption, TextArgument } from '../../command-line.ts'
-import { escapeField } from '../../output/escape.ts'
+import { escapeLastField, escapeLine } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
 import {
@@ -181,7 +181,7 @@ async function asLines(entries: Entries, flags: GetOptions, call: Call, isList: 
     if (stdout.isTTY !== true && notation === 'utf8') return bytes
     const text = display(bytes, notation)
     // A value printed on its own keeps its line breaks.
-    return Buffer.from(hasKeys ? escapeField(text, stdout) : text)
+    return Buffer.from(hasKeys ? escapeLine(text) : text)
   }
   return Buffer.concat(
     entries.flatMap((entry) => {
@@ -230,7 +230,7 @@ export function addHistory(program: Command, invocation: Invocation): void {
       for await (const change of call.client.history(key, options)) {
         count++
         const { entry, time } = change
-        const text = `${formatRevision(change, times)}\t${entry === undefined ? '(deleted)' : escapeField(display(entry.value, notation), stdout)}`
+        const text = `${formatRevision(change, times)}\t${entry === undefined ? '(deleted)' : escapeLastField(display(entry.value, notation), stdout)}`
         const line = call.options.json
           ? JSON.stringify({ ...jsonChange(change, notation), ...jsonRevisionTime(time) })
           : text

@@ -1,7 +1,7 @@
 import { type Command, InvalidArgumentError } from 'commander'
 import { BalsaError, PermissionDeniedError } from '../../../common/errors.ts'
 import { type Invocation, print } from '../../context.ts'
-import { escapeField } from '../../output/escape.ts'
+import { escapeLastField } from '../../output/escape.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
 import {
@@ -71,7 +71,7 @@ async function show(call: Call, leaseId: LeaseId, notation: Notation): Promise<n
   const { keys = [] } = lease
   const lines = [
     `lease ${id}, ${formatTimeLeft(lease)}, ${keys.length} ${keys.length === 1 ? 'key' : 'keys'}`,
-    ...keys.map((key) => escapeField(display(key, notation), call.invocation.context.stdout)),
+    ...keys.map((key) => escapeLastField(display(key, notation), call.invocation.context.stdout)),
   ]
   const result = { lease: { ...lease, keys: keys.map((key) => jsonKey(key, notation)) } }
   await print(

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import type { Command } from 'commander'
 import { print, type Invocation } from '../../context.ts'
-import { escapeField } from '../../output/escape.ts'
+import { escapeLine } from '../../output/escape.ts'
 import { ExitCode } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
 import {
@@ -38,7 +38,7 @@ export function addList(program: Command, invocation: Invocation): void {
         } else if (isBinary && stdout.isTTY !== true) {
           await print(stdout, Buffer.concat([key, Buffer.from('\n')]))
         } else {
-          await print(stdout, `${escapeField(display(key, notation), stdout)}\n`)
+          await print(stdout, `${(stdout.isTTY ? escapeLine : String)(display(key, notation))}\n`)
         }
       }
       return ExitCode.Ok

@@ -24,7 +24,7 @@ import { checkName, warn } from '../../mistakes.ts'
 import { accessAdvice } from '../../output/access-advice.ts'
 import { formatRoundedDuration } from '../../input/values.ts'
 import type { Logger } from '../../../client/monitoring/reporter.ts'
-import { quote } from '../../input/shell-words.ts'
+import { quoteOperand } from '../../input/shell-words.ts'
 import { tryExtraRead } from './extra-reads.ts'
 
 /** A supervisor signals the processes of a service one by one, within this many milliseconds. */
@@ -217,7 +217,7 @@ async function runOnce(
 /** A lookup that fails or is skipped only makes the text less precise. */
 async function skipCause(call: Call, id: string): Promise<string> {
   const hasRun = (expiry: string): string =>
-    `has already run, and its record ${expiry}. To run it again, use \`balsa job forget ${quote(id)}\``
+    `has already run, and its record ${expiry}. To run it again, use \`balsa job forget ${quoteOperand(id)}\``
   const lookUp = async ({ client, options: { timeoutMs } }: Call): Promise<string | undefined> => {
     const record = await client.get(`${id}/done`, { timeoutMs })
     if (record === undefined) {
