@@ -30,7 +30,7 @@ export function nodeProblem(version, engines) {
           ').',
         'Install a newer version and run the same command again:',
         '  from https://nodejs.org/en/download',
-        '  or with a version manager: `nvm install 24`, `fnm install 24`, `volta install node@24`',
+        '  or with a version manager: `nvm install 26`, `fnm install 26`, `volta install node@26`',
       ].join('\n')
     }
   }

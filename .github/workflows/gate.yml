@@ -24,6 +24,6 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       # Root installs packages and mounts disk images.
       - run: sudo --preserve-env env "PATH=$PATH" bash .ci/run

@@ -17,7 +17,7 @@ jobs:
       matrix:
         # The Kubernetes lab needs Debian 12 and cgroup v1, which these runners lack.
         group: [gate, consensus, disk, client, load, etcd, shipping]
-        node: ['24', '20.19.0', '22', '26']
+        node: ['26', '20.19.0', '22', '24']
     steps:
       - uses: actions/checkout@v5
         with:
@@ -25,7 +25,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
       # Root installs packages and mounts disk images.
       - run: >-
@@ -45,7 +45,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       # Two hours. Each night starts at the time in seconds, and no night gets as far as the next one's first seed.
       - run: echo "SEED=$(date +%s)" >> "$GITHUB_ENV"
       - run: npm run campaign -- sim --from "$SEED" --minutes 75

@@ -249,7 +249,7 @@ async function countCopies(): Promise<void> {
 
 function emulatorObstacle(): string | false {
   if (!existsSync('/usr/bin/qemu-aarch64-static') || !existsSync(`${ARM_LIBRARIES}/lib/libstdc++.so.6`))
-    return 'install qemu-user-static and libstdc++6-arm64-cross'
+    return 'install qemu-user-static, libatomic1-arm64-cross and libstdc++6-arm64-cross'
   return (
     !succeeds([...EMULATOR, 'true']) && 'it needs user namespaces and Linux 6.7, for a private binfmt_misc'
   )

@@ -1,7 +1,7 @@
 // The versions of Node.js on which Balsa is tested. Tests hold the workflows, the Dockerfile and the manual to this list.
 
 /** The version in the executables, which is exact for reproducible builds. The image and the gate use its major version. */
-export const SHIPPED_NODE = '24.24.0'
+export const SHIPPED_NODE = '26.15.1'
 
 export const SHIPPED_MAJOR = `${parseInt(SHIPPED_NODE)}`
 

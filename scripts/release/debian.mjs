@@ -120,7 +120,7 @@ Version: ${DEBIAN_VERSION}
 Architecture: ${arch}
 Maintainer: ${maintainer}
 Installed-Size: ${kibibytes}
-Depends: libc6 (>= 2.28), libgcc-s1 | libgcc1, libstdc++6 (>= 5.2)
+Depends: libatomic1, libc6 (>= 2.28), libgcc-s1 | libgcc1, libstdc++6 (>= 5.2)
 Section: database
 Priority: optional
 Description: ${DESCRIPTION}

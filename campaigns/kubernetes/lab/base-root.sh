@@ -1,10 +1,10 @@
 #!/bin/bash
 # base-root.sh WORK_DIR
-# Builds a stand-in for node:24-bookworm-slim in WORK_DIR/root, from Debian packages and the Node.js binary on npm.
+# Builds a stand-in for node:26-bookworm-slim in WORK_DIR/root, from Debian packages and the Node.js binary on npm.
 # It has bash, coreutils, tar, node and npm, but not apt, curl or python.
 set -euo pipefail
 work=$1
-major=24
+major=26
 root=$work/root
 mkdir -p "$work/deb" "$work/node" \
   "$root"/{usr/{bin,sbin,lib,lib64,local/bin},etc/ssl/certs,root,tmp,proc,sys,dev,run,home,var/{lib,tmp,log}}
@@ -14,7 +14,7 @@ chmod 1777 "$root/tmp" "$root/var/tmp"
 # dpkg-deb | tar keeps the merged-/usr links; dpkg -x would replace them.
 cd "$work/deb"
 apt-get -o APT::Sandbox::User=root download -qq base-files base-passwd libc6 libc-bin libgcc-s1 \
-  libstdc++6 dash bash coreutils libtinfo6 libacl1 libattr1 libselinux1 libpcre2-8-0 libgmp10 \
+  libatomic1 libstdc++6 dash bash coreutils libtinfo6 libacl1 libattr1 libselinux1 libpcre2-8-0 libgmp10 \
   libcrypt1 grep sed tar gzip zlib1g findutils debianutils mawk hostname login libpam0g \
   libpam-runtime libpam-modules libaudit1 libcap-ng0 passwd procps libproc2-0 libsystemd0 liblzma5 \
   libzstd1 liblz4-1 libcap2 libgcrypt20 libgpg-error0 iproute2 libbpf1 libelf1 libmnl0 libbsd0 \
