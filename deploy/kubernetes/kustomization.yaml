@@ -19,4 +19,4 @@ images:
   # There is no public image: build it from the Dockerfile and push it to a registry that your nodes can reach.
   - name: balsa
     newName: balsa
-    newTag: '0.6.0'
+    newTag: '0.7.0'

@@ -71,7 +71,7 @@ describe('the packages', needs('clone', { what: 'an npm registry', isMet: regist
       // As under a strict umask.
       for (const file of ['LICENSE', 'dist/index.cjs']) chmodSync(join(clone, file), 0o600)
       await npm(clone, 'run', 'package')
-      await npm(light, 'install', join(clone, 'packages/balsa-client-0.6.0.tgz'))
+      await npm(light, 'install', join(clone, 'packages/balsa-client-0.7.0.tgz'))
     }
     const compilers = ['oldest@npm:typescript@5.4', 'newest@npm:typescript@latest', '@types/node@20']
     cpSync(join(clone, 'test/packages/runners'), runners, { recursive: true })
@@ -101,7 +101,7 @@ describe('the packages', needs('clone', { what: 'an npm registry', isMet: regist
   })
 
   it('are the same from a fresh clone, after a build, and from git', async () => {
-    const tarball = 'balsa-0.6.0.tgz'
+    const tarball = 'balsa-0.7.0.tgz'
     const installed = join(both, 'node_modules/balsa')
     await npm(installed, 'pack', '--ignore-scripts', '--pack-destination', both)
     const [fresh, built, cloned] = [clone, join(clone, 'packages'), both].map((each) =>
