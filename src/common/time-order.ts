@@ -12,20 +12,12 @@ export type Credibility = 'sound' | 'likely' | 'unlikely' | 'wrong'
  * wins.
  *
  * @param latestMs a time by which all of them had happened
- * @param maxStepMs the most that the step between two times adds to a side's duration, since it may be another jump
  */
-export function rateTimes(
-  times: readonly number[],
-  latestMs = Infinity,
-  maxStepMs = Infinity,
-): Credibility[] {
+export function rateTimes(times: readonly number[], latestMs = Infinity): Credibility[] {
   const ratings = times.map((ms): Credibility => (ms > latestMs + ORDER_TOLERANCE_MS ? 'wrong' : 'sound'))
   /** The indexes of the times that are believed so far. */
   const believed: number[] = []
-  const stepOf = (from: number, to: number): number =>
-    Math.max(-maxStepMs, Math.min(maxStepMs, times[to]! - times[from]!))
-  const durationOf = (side: readonly number[]): number =>
-    side.reduce((sum, each, i) => sum + stepOf(side[i - 1] ?? each, each), 0)
+  const durationOf = (side: readonly number[]): number => times[side.at(-1)!]! - times[side[0]!]!
   for (const [i, ms] of times.entries()) {
     if (!isBelieved(ratings[i]!)) continue
     const start = believed.findLastIndex((each) => times[each]! <= ms + ORDER_TOLERANCE_MS) + 1

@@ -12,6 +12,8 @@ const YEAR_MS = 365 * 24 * HOUR_MS
 const SKEWS_MS = [10_000, 25_000, 60_000, 600_000, 2 * HOUR_MS, YEAR_MS]
 /** Times that are out of order by more than this contradict each other. */
 const TOLERANCE_MS = 2000
+/** The most revisions that one wrong period can date, and one more. */
+const NEAR_REVISIONS = 6
 
 /** A change, or the name of an object. */
 export interface Stamp {
@@ -47,9 +49,13 @@ export function storyOf(seed: number, { jumps = true, layout = 0 } = {}): Story 
     return { fromMs, toMs: fromMs + rng.between(0.3, 3) * paceMs, skewMs }
   })
   const stamps: Stamp[] = []
-  let object = 0
-  const add = (kind: Stamp['kind'], revision: number, trueMs: number, isArchived = true): void => {
-    const period = wrongPeriods.find(({ fromMs, toMs }) => jumps && fromMs <= trueMs && trueMs < toMs)
+  const pauses = Rng.of(seed, 'pauses')
+  let [object, idleMs] = [0, 0]
+  const add = (kind: Stamp['kind'], revision: number, busyMs: number, isArchived = true): void => {
+    // Every fifth cluster is sometimes idle for a day.
+    if (seed % 5 === 0 && kind === 'change' && pauses.chance(0.1)) idleMs += 24 * HOUR_MS
+    const trueMs = busyMs + idleMs
+    const period = wrongPeriods.find(({ fromMs, toMs }) => jumps && fromMs <= busyMs && busyMs < toMs)
     const recordedMs = trueMs + (period?.skewMs ?? 0)
     stamps.push({ kind, revision, trueMs, recordedMs, object: isArchived ? object : undefined })
     if (kind !== 'change') object++
@@ -66,7 +72,7 @@ export function storyOf(seed: number, { jumps = true, layout = 0 } = {}): Story 
     if (endsSegment && !isInGap) add('segment', revision, trueMs + 500)
     if (hasBase) add('base', revision, trueMs + 1000)
   }
-  return { stamps, nowMs: times.at(-1)! + rng.pick([10_000, 2 * YEAR_MS]) }
+  return { stamps, nowMs: times.at(-1)! + idleMs + rng.pick([10_000, 2 * YEAR_MS]) }
 }
 
 /** @param onAccess called for each request to the store */
@@ -129,15 +135,13 @@ export async function examine(story: Story): Promise<{ outcomes: Outcome[]; prob
     archived.some((each) => each.kind === 'change' && each.revision === revision)
   for (const { atMs, revision: truth } of questionsOf(story)) {
     const misplaced = archived.filter(({ recordedMs, trueMs }) => recordedMs <= atMs !== trueMs <= atMs)
-    if (!misplaced.every((each) => isRecognizable(each, story))) {
-      outcomes.push('unrecognizable')
-      continue
-    }
+    const isExempt = !misplaced.every((each) => isRecognizable(each, story))
     const report = (what: string): void => void problems.push(`at revision ${truth}: ${what}`)
     try {
       const { base, doubtful, revision } = await timeline.atTime(atMs)
       const covers = (each: number): boolean => doubtful!.first - 1 <= each && each <= doubtful!.last
-      if (doubtful ? covers(truth) && covers(revision) : revision === truth)
+      if (isExempt) outcomes.push('unrecognizable')
+      else if (doubtful ? covers(truth) && covers(revision) : revision === truth)
         outcomes.push(doubtful ? 'warned' : 'exact')
       else report(`found ${revision}, with doubt about ${JSON.stringify(doubtful)}`)
       for (let each = base.revision + 1; each <= revision; each++)
@@ -149,12 +153,16 @@ export async function examine(story: Story): Promise<{ outcomes: Outcome[]; prob
       const hasWrongEdge =
         misplaced.length > 0 || archived.some((each) => each.revision === truth && isWrong(each))
       const isInGap = truth < timeline.end.revision && !isArchived(truth + 1)
-      const mayBeInGap = isInGap || (hasWrongEdge && story.stamps.length > archived.length)
-      if (error.message.includes('is in a gap') && mayBeInGap) outcomes.push('refused')
+      const isNearGap = story.stamps.some(
+        (each) => each.object === undefined && Math.abs(each.revision - truth) <= NEAR_REVISIONS,
+      )
+      const mayBeInGap = isInGap || (hasWrongEdge && isNearGap)
+      if (isExempt) outcomes.push('unrecognizable')
+      else if (error.message.includes('is in a gap') && mayBeInGap) outcomes.push('refused')
       else report(error.message)
     }
     // The log reads whole spans, so it is asked only where a time is on the wrong side.
-    if (misplaced.length > 0)
+    if (misplaced.length > 0 && !isExempt)
       for (const missing of await missingFromLog(timeline, archived, atMs)) report(missing)
   }
   return { outcomes, problems }

@@ -144,6 +144,30 @@ describe('a time in an archive whose clock was wrong for a few seconds', () => {
     }
   })
 
+  it('is not outweighed in silence by a busy wrong period, if the right times are days apart', async () => {
+    const busy = (from: number) => Array.from({ length: 70 }, (_, i) => ({ changes: [from + 60 * i] }))
+    const daily = (from: number) => [0, 1].map((day) => ({ changes: [from + day * 24 * HOUR] }))
+    assert.equal(await found(await timelineOf([...busy(72 * HOUR), ...daily(24 * HOUR)]), 36 * HOUR), '71?')
+    assert.equal(await found(await timelineOf([...daily(24 * HOUR), ...busy(-11 * HOUR)]), 36 * HOUR), '1?')
+  })
+
+  it('goes by the side that lasts longer, also where that was not read', async () => {
+    const items = Array.from({ length: 390 }, (_, i) => ({
+      changes: [60 * (i + 1) - (i < 300 ? 0 : 2 * HOUR)],
+    }))
+    assert.equal(await found(await timelineOf(items), 60 * 295 + 30), '295?')
+  })
+
+  it('needs no warning on a standby that lags by hours', async () => {
+    const items = Array.from({ length: 300 }, (_, i) => ({
+      changes: [60 * (i + 1)],
+      name: 60 * (i + 1) + 2 * HOUR,
+    }))
+    const timeline = await timelineOf(items)
+    assert.equal(await found(timeline, 60 * 200 + 30), '200')
+    assert.deepEqual(await logged(timeline, 60 * 200 + 30, 60 * 202 + 30), [201, 202])
+  })
+
   it('selects the events after the last change', async () => {
     const timeline = await timelineOf([{ changes: [10] }, { events: [20, YEAR, 40, 50], name: 51 }])
     assert.deepEqual(await eventsOf(timeline, await timeline.atTime(msOf(45))), [1, 2, 3])

@@ -95,31 +95,37 @@ function rateRuns(runs: readonly Run[], { before, marks, nowMs }: Bracket): Date
   const names = marks.filter(
     (mark, i) => mark.rating !== 'wrong' && !isOutlier(mark, marks[i - 1], marks[i + 1]),
   )
-  const end = runs.at(-1)?.revision ?? 0
-  // The names beyond the records show how long the times went on after a jump.
-  const times = [...dated, ...names.filter(({ revision }) => revision > end)].map(({ timeMs }) => timeMs)
-  const rated = rateInOrder(times, nowMs)
+  const [start = 0, end = 0] = [runs[0]?.first, runs.at(-1)?.revision]
+  const previous = names.filter(({ revision }) => revision < start)
+  // The names around the records show how long the times lasted on each side of a jump. Late ones would only confuse.
+  const head = previous.filter(
+    ({ rating, timeMs }) => isBelieved(rating) && timeMs <= (dated[0]?.timeMs ?? 0),
+  )
+  const tail = names.filter(({ revision }) => revision > end)
+  const times = [...head, ...dated, ...tail].map(({ timeMs }) => timeMs)
+  const rated = rateInOrder(times, nowMs).slice(head.length)
   const ceilings = names.map(({ timeMs }) => timeMs + ORDER_TOLERANCE_MS)
   for (let i = names.length - 2; i >= 0; i--) ceilings[i] = Math.min(ceilings[i]!, ceilings[i + 1]!)
-  let [covering, preceding, floorMs] = [0, 0, -Infinity]
+  const floorMs = previous.reduce((max, mark) => Math.max(max, floorOf(mark)), -Infinity)
+  let covering = 0
   return dated.map((run, i) => {
-    const head = { ...run, revision: run.first }
-    while (covering < names.length && !precedes(head, names[covering]!)) covering++
-    for (; preceding < names.length && names[preceding]!.revision < run.first; preceding++)
-      floorMs = Math.max(floorMs, floorOf(names[preceding]!, before))
+    const opening = { ...run, revision: run.first }
+    while (covering < names.length && !precedes(opening, names[covering]!)) covering++
+    const isBelowName =
+      before !== undefined && run.first > before.revision && run.timeMs < floorOf(before, true)
     const { mayBeAhead, mayBeBehind, rating } = rated[i]!
     return {
       ...run,
       rating,
       mayBeAhead: mayBeAhead || run.timeMs > (ceilings[covering] ?? Infinity),
-      mayBeBehind: mayBeBehind || run.timeMs < floorMs,
+      mayBeBehind: mayBeBehind || isBelowName || run.timeMs < floorMs,
     }
   })
 }
 
 /** A record that follows a name with an earlier time than this may be from a clock that was behind. */
-function floorOf(mark: Mark, before: Mark | undefined): number {
-  if (mark === before && mark.mayBeAhead) return mark.timeMs - ORDER_TOLERANCE_MS
+function floorOf(mark: Mark, startsBracket = false): number {
+  if (startsBracket && mark.mayBeAhead) return mark.timeMs - ORDER_TOLERANCE_MS
   // It can also be older because the archive's writer, or a standby, lagged.
   return isBelieved(mark.rating) ? mark.timeMs - PROBATION_MS : -Infinity
 }

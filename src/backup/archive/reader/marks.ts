@@ -28,7 +28,7 @@ export interface Mark extends RatedTime {
 
 /** Rates the times of things that happened in this order, and before `nowMs`. A wrong time contradicts no other. */
 export function rateInOrder(times: readonly number[], nowMs: number): RatedTime[] {
-  const ratings = rateTimes(times, nowMs, MAX_STEP_MS)
+  const ratings = rateTimes(times, nowMs)
   const rated = times.map((timeMs, i) => {
     const isUnproven =
       ratings[i] === 'wrong' && timeMs <= nowMs + ORDER_TOLERANCE_MS && !isOutlasted(i, times, ratings)
