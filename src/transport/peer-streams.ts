@@ -154,7 +154,7 @@ export class PeerStreams {
 
   /** Aborts the stream to a peer. The side that dials opens the next one. */
   reconnect(id: NodeId): void {
-    this.#open.get(id)?.fail('reconnecting to learn the current members')
+    this.#open.get(id)?.fail('reconnecting to repeat the handshake')
   }
 
   // ---- events from a stream ----

@@ -78,6 +78,18 @@ export const FOUNDERS: readonly Mutant[] = [
     caughtBy: tests('replica/peers/peers'),
   },
   {
+    name: 'old-peer-stays-after-level',
+    mistake: 'A connected peer still counts after the feature level has passed its own',
+    edits: [
+      {
+        file: 'src/replica/wiring/parts.ts',
+        find: `events.featureLevel.subscribe(() => peers.reconsider())`,
+        replace: ``,
+      },
+    ],
+    caughtBy: tests('replica/peers/reconsidering'),
+  },
+  {
     name: 'standby-copies-from-successor',
     mistake:
       'A standby finishes its copy with the times of a cluster that was restored in the place of its source',

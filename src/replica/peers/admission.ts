@@ -13,13 +13,14 @@ import { describePassedLevel } from './feature-levels.ts'
 const RULES = [
   // It has the data of another cluster with the same name.
   { name: 'otherLineage', applies: hasOtherLineage, atHandshake: otherLineage },
-  // It runs on a disk that the cluster has replaced, and must stop.
+  // It runs on a disk that the cluster has replaced, and must stop. While it is still connected, `otherDisk` applies.
   { name: 'retiredDisk', applies: isRetired, atHandshake: retiredDisk },
   // It cannot apply the log's entries.
   { name: 'levelTooLow', applies: isBelowLevel, atHandshake: levelTooLow, whileConnected: 'refuse' },
   // It is an empty founder, and this node has just been restored.
   { name: 'lacksRestoredData', applies: isEmptyBesideRestored, atHandshake: lacksRestoredData },
-  // In these two cases, its earlier disk has promised this node nothing, so it may have another.
+  // In these two cases, its earlier disk has promised this node nothing, so it may have another. This node then
+  // remembers the new one as the member's.
   { name: 'bothUnused', applies: areBothUnused, atHandshake: 'admit' },
   { name: 'restoredLate', applies: isRestoredLate, atHandshake: 'admit' },
   // In these two, it is not on the member's disk, and may have lost votes and acknowledgments.
