@@ -25,7 +25,7 @@ const PACKAGES = {
   helm: { program: 'helm', conda: 'kubernetes-helm' },
   'kube-apiserver': { program: 'kube-apiserver', conda: 'kubernetes-server=1.34' },
   lintian: { program: 'lintian', debian: 'lintian' },
-  maven: { program: 'mvn', debian: 'maven default-jdk-headless' },
+  maven: { program: 'mvn', conda: 'maven' },
   nginx: { program: 'nginx', debian: 'nginx' },
   postgresql: { program: 'pg_createcluster', debian: 'postgresql' },
   prometheus: { program: 'prometheus', debian: 'prometheus' },

@@ -115,8 +115,7 @@ export class Authority {
         new Extension(CRL_NUMBER_OID, false, derInteger(Date.now())),
       ],
     })
-    // OpenSSL expects a different PEM label than the one the library writes.
-    return toPem(signed).replaceAll(' CRL-', ' X509 CRL-')
+    return toPem(signed)
   }
 
   async #sign(

@@ -1,9 +1,12 @@
 // Terminals interpret control characters, so anyone who can write a key could clear a reader's screen, hide lines or
-// set the clipboard, and forge lines in a log. Messages are therefore always escaped, and data on a terminal and in
-// lists of changes. The escapes are JSON's, so escaping JSON output does not change its meaning.
+// set the clipboard, and forge lines in a log. Messages are therefore always escaped, and data on a terminal. The
+// escapes are JSON's, so escaping JSON output does not change its meaning.
 
 /** Control characters, line separators, and bidirectional text controls. */
 const CONTROLS = /[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu
+
+/** What ends a line for some reader, such as Python's `splitlines`. */
+const LINE_BREAKS = '\n\v\f\r\u001c\u001d\u001e\u0085\u2028\u2029'
 
 const SHORT_ESCAPES: Readonly<Record<string, string>> = Object.freeze({
   '\n': '\\n',
@@ -22,12 +25,16 @@ export function escapeText(text: string, { isTTY }: Destination): string {
   return text.replace(CONTROLS, (match) => (match === '\n' || match === '\t' ? match : escapeOf(match)))
 }
 
-/**
- * Escapes the last field of a line, where a line break would forge another line. A tab there forges nothing, so a pipe
- * gets it as it is.
- */
+/** Escapes a field within a line. A pipe gets all but the characters that would forge another row or column. */
+export function escapeField(text: string, destination: Destination): string {
+  return escapeLastField(text, destination).replaceAll('\t', escapeOf)
+}
+
+/** Like `escapeField`, for the last field of a line, where a tab forges nothing. */
 export function escapeLastField(text: string, { isTTY }: Destination): string {
-  return text.replace(CONTROLS, (match) => (match === '\t' && isTTY !== true ? match : escapeOf(match)))
+  return text.replace(CONTROLS, (match) =>
+    isTTY === true || LINE_BREAKS.includes(match) ? escapeOf(match) : match,
+  )
 }
 
 /** Escapes all control characters, for text that people read. */

@@ -3,7 +3,7 @@ import { type Command, Option } from 'commander'
 import { BalsaError } from '../../../common/errors.ts'
 import { TextError } from '../../../common/text.ts'
 import { type Invocation, print, writeLines } from '../../context.ts'
-import { escapeLine } from '../../output/escape.ts'
+import { escapeField } from '../../output/escape.ts'
 import { ExitCode, ImportError, UsageError } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
 import type { Item } from '../../input/import/item.ts'
@@ -213,7 +213,7 @@ async function preview(
     if (entry && value.equals(entry.value) && !dropsLease && ttlMs === undefined) return []
     const action = entry ? 'update' : 'create'
     if (options.json) return `${JSON.stringify({ action, ...jsonPair(key, value), ttlMs })}\n`
-    const fields = [key, value].map((bytes) => escapeLine(display(bytes, 'utf8')))
+    const fields = [key, value].map((bytes) => escapeField(display(bytes, 'utf8'), stdout))
     return `${[action, ...fields, ...(ttlMs ? [`expires in ${ttlMs}ms`] : [])].join('\t')}\n`
   })
   await print(stdout, lines.join(''))

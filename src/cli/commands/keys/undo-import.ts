@@ -8,7 +8,7 @@ import { callOptions } from '../../global-options.ts'
 import { type Item, lineError } from '../../input/import/item.ts'
 import { display, jsonKey, jsonPair } from '../../input/values.ts'
 import { warn } from '../../mistakes.ts'
-import { escapeLine } from '../../output/escape.ts'
+import { escapeField } from '../../output/escape.ts'
 import { countKeys, nameKeys } from '../../output/key-names.ts'
 import type { Call } from '../../with-client.ts'
 
@@ -150,7 +150,7 @@ async function preview(steps: readonly Step[], { options, invocation }: Call): P
     const fields = isPut ? [key, value] : [key]
     const line = options.json
       ? JSON.stringify({ action, ...(isPut ? jsonPair(key, value) : jsonKey(key, 'utf8')) })
-      : [action, ...fields.map((bytes) => escapeLine(display(bytes, 'utf8')))].join('\t')
+      : [action, ...fields.map((bytes) => escapeField(display(bytes, 'utf8'), stdout))].join('\t')
     await print(stdout, `${line}\n`)
   }
 }

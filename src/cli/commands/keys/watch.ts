@@ -2,7 +2,7 @@ import { type Command, Option } from 'commander'
 import type { Change } from '../../../client/calls/results.ts'
 import { type CliContext, type Invocation, print, writeLines } from '../../context.ts'
 import { parseRevision } from '../../input/option-values.ts'
-import { type Destination, escapeLastField, escapeLine } from '../../output/escape.ts'
+import { type Destination, escapeField, escapeLastField } from '../../output/escape.ts'
 import { ExitCode, UnfinishedError, UsageError } from '../../failure.ts'
 import { callOptions } from '../../global-options.ts'
 import { withClient } from '../../with-client.ts'
@@ -81,7 +81,7 @@ export function addWatch(program: Command, invocation: Invocation): void {
 
 function formatChange({ key, entry }: Change, notation: Notation, destination: Destination): string {
   const value = entry === undefined ? '(deleted)' : display(entry.value, notation)
-  return `${escapeLine(display(key, notation))}\t${escapeLastField(value, destination)}`
+  return `${escapeField(display(key, notation), destination)}\t${escapeLastField(value, destination)}`
 }
 
 /** Runs the `--exec` command until it fails or is interrupted. Resolves to the exit code. */
