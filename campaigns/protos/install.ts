@@ -5,7 +5,7 @@ import { ROOT } from '../../scripts/checks/needs.mjs'
 import { INSTALL_MS, run } from '../../test/support/programs.ts'
 
 const BUF = '@bufbuild/buf@1.76.0'
-const COPY_DEPENDENCIES = 'org.apache.maven.plugins:maven-dependency-plugin:2.8:copy-dependencies'
+const MAVEN_GOALS = ['enforcer:enforce', 'dependency:copy-dependencies']
 
 /** The files that pin the versions of the compilers and their runtime libraries. */
 export const PINS = join(import.meta.dirname, 'tools')
@@ -40,7 +40,7 @@ export async function installCompilers(): Promise<Compilers> {
     ),
     cached('java', pinned('pom.xml'), async (dir) => {
       const properties = [`-Dplatform=${platform}`, `-DoutputDirectory=${dir}`, '-Dmdep.stripVersion']
-      await install('mvn', ['--batch-mode', '--quiet', COPY_DEPENDENCIES, ...properties])
+      await install('mvn', ['--batch-mode', '--quiet', ...MAVEN_GOALS, ...properties])
       for (const file of readdirSync(dir)) if (file.endsWith('.exe')) chmodSync(join(dir, file), 0o755)
     }),
   ])

@@ -4,8 +4,8 @@
   <artifactId>protos</artifactId>
   <version>0</version>
   <properties>
-    <protobuf>4.32.1</protobuf>
-    <grpc>1.75.0</grpc>
+    <protobuf>4.37.1</protobuf>
+    <grpc>1.86.0</grpc>
   </properties>
   <dependencies>
     <dependency>
@@ -38,4 +38,26 @@
       <version>${grpc}</version>
     </dependency>
   </dependencies>
+  <build>
+    <plugins>
+      <plugin>
+        <artifactId>maven-dependency-plugin</artifactId>
+        <version>3.11.0</version>
+      </plugin>
+      <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <configuration>
+          <rules>
+            <requireJavaVersion>
+              <version>25</version>
+            </requireJavaVersion>
+            <requireMavenVersion>
+              <version>3.10</version>
+            </requireMavenVersion>
+          </rules>
+        </configuration>
+      </plugin>
+    </plugins>
+  </build>
 </project>
