@@ -13,11 +13,11 @@ import { MissingDependencyError, startNode, type Checks, type Suite } from './su
 /** Patroni stores its leader and settings through the JSON gateway, and fails over the PostgreSQL primary. */
 export const patroni: Suite = {
   name: 'patroni',
-  needs: 'PostgreSQL (Debian: postgresql), Python 3 and PyPI',
+  needs: 'PostgreSQL (Debian: postgresql), Python 3.15 and PyPI',
   run: testPatroni,
 }
 
-const PACKAGES = ['patroni[etcd3]==4.1.5', 'psycopg[binary]==3.3.10']
+const PACKAGES = ['patroni[etcd3]==4.1.6', 'psycopg[binary]==3.3.11']
 const SCOPE = 'balsa-compat'
 /** Seconds after which Patroni considers an unresponsive primary dead. */
 const TTL = 20

@@ -10,7 +10,7 @@ const ETCD3GW = 'etcd3gw==2.8.0'
 /** Each package ships with its tests. */
 export const etcd3gw: Suite = {
   name: 'etcd3gw',
-  needs: 'Python 3.11 and PyPI',
+  needs: 'Python 3.15 and PyPI',
   run: (checks) =>
     runTests(checks, {
       packages: [ETCD3GW, 'oslotest==6.2.0'],
@@ -21,7 +21,7 @@ export const etcd3gw: Suite = {
 /** OpenStack's locks and groups, on top of etcd3gw. */
 export const tooz: Suite = {
   name: 'tooz',
-  needs: 'Python 3.11 and PyPI',
+  needs: 'Python 3.15 and PyPI',
   run: (checks) =>
     runTests(checks, {
       packages: [

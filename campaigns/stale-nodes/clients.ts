@@ -19,7 +19,7 @@ import { type ClientName, type Entrance, TIMEOUTS_MS } from './table.ts'
 export const TICK_KEYS = Object.freeze(['tick', '/service/db/initialize'] as const)
 const [TICK] = TICK_KEYS
 
-export const PATRONI_VERSIONS = Object.freeze({ 'patroni-3': '3.0.2', 'patroni-4': '4.1.5' })
+export const PATRONI_VERSIONS = Object.freeze({ 'patroni-3': '3.0.2', 'patroni-4': '4.1.6' })
 
 const LEASE_SECONDS = 20
 /** The library gives up a lock well before its lease can expire. */

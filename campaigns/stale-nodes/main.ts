@@ -60,7 +60,7 @@ async function install({ clients, systems }: Options): Promise<void> {
       await cached(client, async (scratch) => {
         await installPackages(scratch, [
           `patroni[etcd3]==${version}`,
-          'psycopg[binary]==3.3.10',
+          'psycopg[binary]==3.3.11',
           'setuptools<81',
         ])
         return scratch
