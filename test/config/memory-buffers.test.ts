@@ -25,7 +25,7 @@ type FixedBuffer = {
 
 const ROWS = Object.entries(BUFFERS) as [BufferName, BufferRow][]
 const LIMITS_MIB = [256, 512, 1024, 2048, 4096]
-const PAGE = new URL('../../docs/node-reference.md', import.meta.url)
+const PAGE = new URL('../../src/config/README.md', import.meta.url)
 
 function configOf(limitMiB: number, flags: Record<string, string> = {}): NodeConfig {
   return resolveConfig({ flags: { id: 'n1', memory: `${limitMiB}MiB`, ...flags }, env: {} }).config
