@@ -43,13 +43,16 @@ export interface StaleCell {
 /** @param grid a row of clients, and then a row of cells for each impairment */
 export function impairedTable([head, ...rows]: readonly (readonly string[])[]): string {
   const [title, ...clients] = head!
-  const textOf = (cell: string): string =>
-    cell.replaceAll('*', '').replace('>', 'over').replace('error', 'failed').replace('n/a', '')
+  // etcd's client may fail calls for a while, so only these losses count as its errors.
+  const errorOf = (client: string): string =>
+    client.startsWith('etcd-go') ? 'lost its lease or place' : 'a call failed'
+  const textOf = (cell: string, client: string): string =>
+    cell.replaceAll('*', '').replace('>', 'over').replace('error', errorOf(client)).replace('n/a', '')
   return markdownTable(
     [title!, ...rows.map(([impairment]) => wordsFor(impairment!))],
     clients.map((client, i) => [
       client.split(' via ').map(wordsFor).join(', through '),
-      ...rows.map((cells) => textOf(cells[i + 1]!)),
+      ...rows.map((cells) => textOf(cells[i + 1]!, client)),
     ]),
   )
 }
@@ -62,7 +65,10 @@ export function staleTable(all: readonly StaleCell[]): string {
     return cell ? (Math.max(cell.waitsMs.write, cell.waitsMs.watch) / 1000).toFixed(1) : ''
   }
   return markdownTable(
-    ['Longest wait (s)', ...faults.flatMap((fault) => [`${wordsFor(fault)}: Balsa`, 'etcd'])],
+    [
+      'Longest wait (s)',
+      ...faults.flatMap((fault) => ['Balsa', 'etcd'].map((system) => `${wordsFor(fault)}: ${system}`)),
+    ],
     [...new Set(cells.map(({ client }) => client))].map((client) => [
       wordsFor(client),
       ...faults.flatMap((fault) => ['current', 'etcd'].map((system) => textOf(client, fault, system))),

@@ -86,8 +86,8 @@ export function throughputTable(builtin: readonly Row[], grpcJs: readonly Row[])
       }),
     ]),
   )
-  const latencies = ['Median (ms)', 'p99 (ms)']
-  return markdownTable(['', 'Per second', ...latencies, 'On grpc-js: per second', ...latencies], body)
+  const onGrpcJs = ['per second', 'median (ms)', 'p99 (ms)'].map((column) => `grpc-js: ${column}`)
+  return markdownTable(['', 'Per second', 'Median (ms)', 'p99 (ms)', ...onGrpcJs], body)
 }
 
 export function failoverTable(outcomes: readonly Outcome[]): string {
@@ -116,7 +116,7 @@ export function overloadTable(summaries: readonly Summary[], ofEtcd?: readonly S
   }
   const systems = Object.entries({ Balsa: summaries, ...(ofEtcd && { etcd: ofEtcd }) })
   const table = markdownTable(
-    ['Heavy client', ...systems.flatMap(([system]) => [`${system}: p99 (ms)`, 'Memory (MiB)'])],
+    ['Heavy client', ...systems.flatMap(([system]) => [`${system}: p99 (ms)`, `${system}: memory (MiB)`])],
     summaries.map(({ name, title }) => [
       title,
       ...systems.flatMap(([, all]) => cellsOf(all.find((each) => each.name === name))),
@@ -153,10 +153,14 @@ const FAILURES = [
   [/leader changed/, 'an election'],
   [/lost its lease/, 'a lost lease'],
   [/had \d+ errors/, 'other calls failed'],
+  [/became stale/, 'a stale node'],
 ] as const
 
+/** The remaining problems are a scenario that broke off, and a client none of whose calls returned. */
 function failureOf({ problems }: Summary): string {
-  return FAILURES.find(([pattern]) => problems.some((problem) => pattern.test(problem)))?.[1] ?? 'failed'
+  return (
+    FAILURES.find(([pattern]) => problems.some((problem) => pattern.test(problem)))?.[1] ?? 'did not finish'
+  )
 }
 
 const WATCH_ROWS = [

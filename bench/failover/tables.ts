@@ -41,7 +41,12 @@ export function sweepTable(results: readonly SweepResult[]): string {
     hasLeaderMoved ? 'moved' : 'stayed',
   ]
   return markdownTable(
-    ['Median put', ...systems.flatMap((system) => [`${TITLES[system]} (ms)`, 'If healthy', 'Leader'])],
+    [
+      'Median put (ms)',
+      ...systems
+        .map((system) => TITLES[system])
+        .flatMap((title) => [title, `${title}, healthy`, `${title}'s leader`]),
+    ],
     distinct(results.map(({ name }) => name)).map((name) => [
       describe(name),
       ...results.filter((it) => it.name === name).flatMap(cellsOf),
