@@ -157,6 +157,13 @@ describe('the tables of the performance page', () => {
       "| The library's calls, through nginx | 1.0 |",
       '| The Go example | over 30 |',
     ])
+    assert.match(
+      impairedTable([
+        ['Wait', 'go', 'etcd-go on etcd'],
+        ['paused, leader', '**error**', '**error**'],
+      ]),
+      /example \| a call failed \|\n.*etcd \| lost its lease or place \|$/,
+    )
     assert.throws(() => impairedTable([['Wait', 'rust']]), /no words for "rust"/)
   })
 

@@ -93,7 +93,8 @@ describe('the manual', () => {
     const config = configOf(256)
     const spareBytes = lendableBytes(config.memory, 0)
     const rows = ROWS.map(([name, { copies, divisor, holds, maxBytes, minimum, part, whenFull }]) => [
-      holds,
+      // The rows link to pages of the manual.
+      holds.replace('](', '](../../docs/'),
       divisor === 'fixed' ? divisor : `1/${divisor}`,
       minimum === 'none' ? '' : minimum,
       maxBytes === Infinity ? '' : size(maxBytes),
