@@ -25,7 +25,7 @@ type FixedBuffer = {
 
 const ROWS = Object.entries(BUFFERS) as [BufferName, BufferRow][]
 const LIMITS_MIB = [256, 512, 1024, 2048, 4096]
-const PAGE = new URL('../../docs/node-reference.md', import.meta.url)
+const PAGE = new URL('../../src/config/README.md', import.meta.url)
 
 function configOf(limitMiB: number, flags: Record<string, string> = {}): NodeConfig {
   return resolveConfig({ flags: { id: 'n1', memory: `${limitMiB}MiB`, ...flags }, env: {} }).config
@@ -93,7 +93,8 @@ describe('the manual', () => {
     const config = configOf(256)
     const spareBytes = lendableBytes(config.memory, 0)
     const rows = ROWS.map(([name, { copies, divisor, holds, maxBytes, minimum, part, whenFull }]) => [
-      holds,
+      // The rows link to pages of the manual.
+      holds.replace('](', '](../../docs/'),
       divisor === 'fixed' ? divisor : `1/${divisor}`,
       minimum === 'none' ? '' : minimum,
       maxBytes === Infinity ? '' : size(maxBytes),
