@@ -25,5 +25,8 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: examples/go/go.mod
       # Root installs packages and mounts disk images.
       - run: sudo --preserve-env env "PATH=$PATH" bash .ci/run

@@ -26,6 +26,14 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: examples/go/go.mod
+      - uses: actions/setup-python@v6
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
       - uses: mamba-org/setup-micromamba@v2
       # Root installs packages and mounts disk images.
       - run: >-

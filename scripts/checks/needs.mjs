@@ -25,7 +25,8 @@ const PACKAGES = {
   helm: { program: 'helm', conda: 'kubernetes-helm' },
   'kube-apiserver': { program: 'kube-apiserver', conda: 'kubernetes-server=1.34' },
   lintian: { program: 'lintian', debian: 'lintian' },
-  maven: { program: 'mvn', conda: 'maven' },
+  // Neither Debian nor conda-forge has Maven 3.10.
+  maven: { program: 'mvn' },
   nginx: { program: 'nginx', debian: 'nginx' },
   postgresql: { program: 'pg_createcluster', debian: 'postgresql' },
   prometheus: { program: 'prometheus', debian: 'prometheus' },
