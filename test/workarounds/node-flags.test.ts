@@ -25,7 +25,7 @@ describe('the Node.js flags for a node', () => {
   it('that a node sets itself depend on the version', () => {
     const counts = (flags: typeof HEAP_FLAGS) =>
       ['20.19.0', '24.1.0', '26.0.0', '99.0.0'].map((version) => flagsFor(flags, version).length)
-    assert.deepEqual(counts(HEAP_FLAGS), [3, 4, 3, 3])
+    assert.deepEqual(counts(HEAP_FLAGS), [3, 4, 4, 3])
     assert.deepEqual(counts(QUIET_FLAGS), [0, 2, 1, 0])
   })
 
