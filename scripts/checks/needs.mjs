@@ -31,7 +31,10 @@ const PACKAGES = {
   postgresql: { program: 'pg_createcluster', debian: 'postgresql' },
   prometheus: { program: 'prometheus', debian: 'prometheus' },
   protoc: { program: 'protoc', conda: 'libprotobuf=7.35.1' },
-  qemu: { program: 'qemu-aarch64-static', debian: 'qemu-user-static libatomic1-arm64-cross libstdc++6-arm64-cross' },
+  qemu: {
+    program: 'qemu-aarch64-static',
+    debian: 'qemu-user-static libatomic1-arm64-cross libstdc++6-arm64-cross',
+  },
   ruff: { program: 'ruff', conda: 'ruff=0.16.9' },
   shellcheck: { program: 'shellcheck', conda: 'shellcheck=0.11.0' },
   spin: { program: 'spin', debian: 'spin' },

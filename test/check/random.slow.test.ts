@@ -111,10 +111,10 @@ function isLegal<State, Input, Output>(
 
 testModel({
   model: registerModel,
-  workload: registerWorkload(registerMachine as Machine<unknown, never, never>),
+  workload: registerWorkload(registerMachine),
 })
-testModel({ model: appendModel, workload: appendWorkload(appendMachine as Machine<unknown, never, never>) })
+testModel({ model: appendModel, workload: appendWorkload(appendMachine) })
 testModel({
   model: kvModel,
-  workload: kvWorkload(kvMachine(REVISIONS) as Machine<unknown, never, never>),
+  workload: kvWorkload(kvMachine(REVISIONS)),
 })

@@ -9,7 +9,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { basename, join } from 'node:path'
-import { certificatesIn, privateKeyIn, textOf } from '../../rpc/tls/pem.ts'
+import { certificatesIn, privateKeyIn, textOf } from '../../common/pem.ts'
 import { makePrivateDirectory, PRIVATE_FILE_MODE } from '../../storage/private-directory.ts'
 import { UsageError } from '../failure.ts'
 import { Authority } from './authority.ts'

@@ -1,5 +1,5 @@
 import { InvalidArgumentError } from '../../common/errors.ts'
-import { certificatesIn } from '../../rpc/tls/pem.ts'
+import { certificatesIn } from '../../common/pem.ts'
 import { type Issuer, NO_ISSUER, bindingProblem, type ClaimRule } from '../../wire/access/issuers.ts'
 import { checkOptions } from '../calls/arguments.ts'
 

@@ -13,7 +13,7 @@ import { ConfigurationError } from '../../common/errors.ts'
 import { KEY_USAGES } from './certificate.ts'
 import type { DialTls } from './dialer.ts'
 import { protocolOptions } from './protocol.ts'
-import { certificatesIn, privateKeyIn, textOf } from './pem.ts'
+import { certificatesIn, privateKeyIn, textOf } from '../../common/pem.ts'
 import { RevocationList } from './revocation-list.ts'
 
 /** How often the files are checked for changes, in milliseconds. */

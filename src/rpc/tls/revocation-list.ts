@@ -1,5 +1,5 @@
 import type { X509Certificate } from 'node:crypto'
-import { blocksIn } from './pem.ts'
+import { blocksIn } from '../../common/pem.ts'
 
 /**
  * A certificate revocation list (RFC 5280, section 5). OpenSSL checks every handshake against it, but Node does not

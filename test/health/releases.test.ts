@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { it } from 'node:test'
 import { NEWEST_LEVEL } from '../../src/wire/feature-level.ts'
-import { oldestReleaseAt } from '../../src/wire/releases.ts'
+import { oldestReleaseAt } from '../../src/health/releases.ts'
 
 it('the oldest release for a feature level agrees with the table in the manual', () => {
   const manual = readFileSync(new URL('../../docs/upgrade.md', import.meta.url), 'utf8')

@@ -1,5 +1,5 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
-import { encodingOf } from '../../common/text.ts'
+import { encodingOf } from './text.ts'
 
 // Parses PEM files the way people actually save and concatenate them. When OpenSSL cannot parse a block, for example
 // because there is no line break between two blocks, it silently ignores the rest of the file. So it is only given

@@ -1,4 +1,4 @@
-import { Level } from './feature-level.ts'
+import { Level } from '../wire/feature-level.ts'
 
 /** The highest feature level of each release that added one, oldest first. */
 const RELEASES = [
