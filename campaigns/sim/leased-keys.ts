@@ -11,9 +11,9 @@ export class LeasedKeys {
   readonly #grants = new Map<bigint, { readonly index: LogIndex; readonly ttlMs: number }>()
   readonly #leases = new Map<string, bigint>()
 
-  /** The number of keys whose leases can expire within a run. */
-  get size(): number {
-    return [...this.#leases.keys()].filter((key) => this.ttlOf(key) < OUTLASTING_TTL_MS).length
+  /** The keys whose leases can expire within a run. */
+  get keys(): string[] {
+    return [...this.#leases.keys()].filter((key) => this.ttlOf(key) < OUTLASTING_TTL_MS)
   }
 
   /** In milliseconds; Infinity if the key has no lease. */

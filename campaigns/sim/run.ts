@@ -382,7 +382,7 @@ class Run {
    */
   #expectLocks(): void {
     const { takers } = this.#world
-    const limit = Math.max(this.#leaseLimitMs, SILENCE_MS) + takers.length * TURN_MS
+    const limit = Math.max(this.#expiryLimitOf(MAX_TTL_MS), SILENCE_MS) + takers.length * TURN_MS
     if (takers.length === 0) return
     const problem = (): string | undefined => {
       const waiting = takers.find(({ isServed }) => !isServed)
@@ -392,8 +392,8 @@ class Run {
   }
 
   /** The time until an abandoned lease has expired: its TTL, up to half a second of delay, and one write. */
-  get #leaseLimitMs(): number {
-    return (MAX_TTL_MS + 2 * CHECK_MS) / (1 - this.#world.plan.clockDrift) + WRITE_MS
+  #expiryLimitOf(ttlMs: number): number {
+    return (ttlMs + 2 * CHECK_MS) / (1 - this.#world.plan.clockDrift) + WRITE_MS
   }
 
   #expectNoLease(): void {
@@ -401,9 +401,13 @@ class Run {
     if (holders.length + takers.length === 0) return
     for (const each of [...holders, ...takers]) each.end()
     runMicrotasks()
-    this.#expect('ending leases', this.#leaseLimitMs, () =>
-      unless(ledger.leased.size === 0, 'a key did not expire'),
-    )
+    // A job's record that waited out an outage is remembered longer by that wait.
+    const records = ledger.leased.keys.filter((key) => key.endsWith('/done'))
+    const ttlMs = Math.max(MAX_TTL_MS, ...records.map((key) => ledger.leased.ttlOf(key)))
+    this.#expect('ending leases', this.#expiryLimitOf(ttlMs), () => {
+      const [key] = ledger.leased.keys
+      return key && `${key}, with a TTL of ${ledger.leased.ttlOf(key)} ms, did not expire`
+    })
   }
 
   /** A long lease expires even if no leader lasts as long as its TTL. */
@@ -422,7 +426,7 @@ class Run {
     runMicrotasks()
     if (!this.#expect('expiry despite elections', RECOVERY_MS, () => problem)) return
     for (let term = 0; term < RESTARTS.terms; term++) {
-      if (this.#until(events.now + RESTARTS.termMs, () => ledger.leased.size === 0)) return
+      if (this.#until(events.now + RESTARTS.termMs, () => ledger.leased.keys.length === 0)) return
       const leader = world.node(world.leader ?? world.ids[0]!)
       if (leader.crash(false)) leader.start()
       runMicrotasks()
