@@ -11,6 +11,7 @@ import type { RecoveryWorld } from './world.ts'
 
 /** Only runs with this retention get jumps: it outlasts each of them, and passes several times in a run. */
 const KEEP_MS = 6000
+const LAG_MS = 100
 const MAX_JUMP_DURATION_MS = 4000
 const JUMPS = 2
 const JUMP_SIZES_MS = [60_000, 2 * 3_600_000, 3 * 86_400_000, 365 * 86_400_000]
@@ -51,10 +52,13 @@ export class ClockJumps {
     // Runs with encryption also damage objects, which stops retention.
     if (keepMs !== KEEP_MS || encrypts || cluster.step?.archiveAndStandby.archive === undefined) return
     for (const other of world.running) if (other !== cluster) other.destroy()
-    await runOnLeader(this.#process, cluster, ({ archiving }) =>
-      archiving.set({ location: LOCATION, lagMs: 100, keepMs }),
-    )
-    await this.#work(KEEP_MS)
+    // An earlier command that the operator gave up on may take effect late, and undo this one.
+    for (let tries = 0; tries === 0 || (tries < 3 && this.#lagMs !== LAG_MS); tries++) {
+      await runOnLeader(this.#process, cluster, ({ archiving }) =>
+        archiving.set({ location: LOCATION, lagMs: LAG_MS, keepMs }),
+      )
+      await this.#work(KEEP_MS)
+    }
     for (let i = 0; i < JUMPS; i++) await this.#jump()
     await this.#expectRetention(SETTLE_MS - KEEP_MS)
     if (cluster.nodes.length >= 3) await this.#stayAhead()
@@ -143,6 +147,10 @@ export class ClockJumps {
       if (!world.excuse('a clock was wrong at that time', isNearJump))
         this.#broken(`${atMs} is refused: ${error.message}`)
     }
+  }
+
+  get #lagMs(): number | undefined {
+    return this.#cluster.step?.archiveAndStandby.archive?.lagMs
   }
 
   get #nowMs(): number {
