@@ -1,4 +1,4 @@
-import { waitAtMost, timeOfDay } from '../../../common/clock.ts'
+import { sleep, waitAtMost, timeOfDay } from '../../../common/clock.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import { whileLeader } from '../../../replica/while-leader.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../../../wire/recovery/archive.ts'
@@ -24,6 +24,7 @@ const NO_PROGRESS = Object.freeze({
 
 /** How long a client's compaction waits for the archive. `etcdctl` times out after five seconds. */
 const COMPACTION_WAIT_MS = 4000
+const COMPACTION_RETRY_MS = 20
 
 /** History that has no room is discarded once the archive has taken none of it for this many milliseconds. */
 const MAX_STALL_MS = 60_000
@@ -115,6 +116,8 @@ export class ArchiveManager {
         await replica.waits.until(() => this.#archiver !== undefined || !this.#needs(revision), leftMs)
       else await waitAtMost(clock, leftMs, this.#archiver.writeNow())
       if (this.#archiver?.isStalled) break
+      // While the archiver waits for a new base, a write ends without any I/O, and this loop would block the node.
+      if (this.#needs(revision)) await sleep(clock, COMPACTION_RETRY_MS)
     }
     if (!this.#needs(revision) || !(replica.compaction.canWait || this.#hurry())) return undefined
     const message =
