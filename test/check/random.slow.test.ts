@@ -16,7 +16,7 @@ import {
   corrupted,
   type Workload,
 } from './support/generate.ts'
-import { appendMachine, bruteForce, kvMachine, registerMachine, type Machine } from './support/oracle.ts'
+import { appendMachine, bruteForce, kvMachine, registerMachine } from './support/oracle.ts'
 
 /** These histories are checked against brute force, so they are short and numerous. */
 const SMALL_HISTORIES = 4000
