@@ -6,10 +6,11 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  statSync,
   writeFileSync,
 } from 'node:fs'
 import { basename, join } from 'node:path'
-import { certificatesIn, privateKeyIn, textOf } from '../../common/pem.ts'
+import { blocksIn, certificatesIn, privateKeyIn, textOf } from '../../common/pem.ts'
 import { makePrivateDirectory, PRIVATE_FILE_MODE } from '../../storage/private-directory.ts'
 import { UsageError } from '../failure.ts'
 import { Authority } from './authority.ts'
@@ -125,7 +126,7 @@ export class CertificateDirectory {
     const renewed: CertificateFiles[] = []
     for (const old of this.list().filter(({ until }) => all || until < soon)) {
       const signer = await this.#getSigner()
-      const replaced = readFileSync(old.certificate, 'utf8')
+      const replaced = readCertificate(old.certificate).toString()
       const text = await signer.renew(replaced, this.#expiryIn(days))
       appendFileSync(join(this.path, REPLACED_FILE), replaced, { flush: true })
       replace(old.certificate, text)
@@ -153,9 +154,9 @@ export class CertificateDirectory {
     }
     const { publicKey } = readCertificate(found.certificate)
     const path = join(this.path, REPLACED_FILE)
-    const replaced = existsSync(path) ? readFileSync(path, 'utf8').split(/(?=-----BEGIN)/) : []
+    const replaced = existsSync(path) && statSync(path).size > 0 ? readBlocks(path, 'CERTIFICATE') : []
     await this.#updateRevocationList([
-      readFileSync(found.certificate, 'utf8'),
+      readCertificate(found.certificate).toString(),
       ...replaced.filter((text) => new X509Certificate(text).publicKey.equals(publicKey)),
     ])
     rmSync(found.certificate)
@@ -167,7 +168,7 @@ export class CertificateDirectory {
   async #updateRevocationList(added: readonly string[]): Promise<void> {
     const { list, until } = this.authority
     const signer = await this.#getSigner()
-    const old = existsSync(list) ? readFileSync(list, 'utf8') : undefined
+    const old = existsSync(list) ? readBlocks(list, 'X509 CRL')[0] : undefined
     replace(list, await signer.revoke(old, added, until))
   }
 
@@ -195,7 +196,7 @@ export class CertificateDirectory {
     const found = readKey(key)
     if (!this.#authority.checkPrivateKey(found) || found.asymmetricKeyDetails?.namedCurve !== CURVE)
       throw new UsageError(`${key} is not the key that \`balsa certs init\` created for ${certificate}`)
-    return Authority.of(readFileSync(certificate, 'utf8'), found)
+    return Authority.of(readCertificate(certificate).toString(), found)
   }
 
   /** A certificate never outlives its CA. */
@@ -263,6 +264,14 @@ function readCertificate(path: string): X509Certificate {
     return certificatesIn(textOf(readFileSync(path)))[0]!
   } catch (error) {
     throw new UsageError(`cannot read the certificate ${path}: ${reasonOf(error)}`)
+  }
+}
+
+function readBlocks(path: string, label: string): readonly string[] {
+  try {
+    return blocksIn(textOf(readFileSync(path)), label)
+  } catch (error) {
+    throw new UsageError(`cannot read ${path}: ${reasonOf(error)}`)
   }
 }
 

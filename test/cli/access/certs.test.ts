@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { readdirSync, readFileSync, renameSync, statSync } from 'node:fs'
+import { readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
@@ -118,6 +118,22 @@ describe('balsa certs', () => {
     assert.equal(await handshake(certs.pair('n2'), n1, 'db2'), 'n1')
     assert.deepEqual(await certs.make('renew'), [])
     assert.equal((await certs.make('renew', '--all')).length, 2)
+  })
+
+  it('reads its files although they were indented', async () => {
+    const certs = new Certs()
+    await certs.make('init', '--node', 'n1', '--client', 'app')
+    const [server, client] = [certs.pair('n1'), certs.pair('client-app')]
+    for (const command of [
+      ['renew', '--all'],
+      ['new-client', 'ann'],
+      ['revoke', 'app'],
+    ]) {
+      for (const name of readdirSync(certs.dir))
+        writeFileSync(join(certs.dir, name), String(certs.read(name)).replaceAll(/^/gm, '  '))
+      await certs.make(...command)
+    }
+    assert.equal(await handshake({ ...server, crl: certs.read('ca.crl') }, client), 'CERT_REVOKED')
   })
 
   it('revokes a certificate and all those it replaced', async () => {

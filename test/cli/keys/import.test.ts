@@ -99,6 +99,13 @@ describe('balsa import of records', () => {
       assert.deepEqual((await run('a.json', text, ['--prefix', ''])).keys, { key: 'a', value: 'c' })
   })
 
+  it('takes commented entries with nothing but keys and values for settings', async () => {
+    for (const rest of ['', ', "title": "x"']) {
+      const text = `{ // menu\n "entries": ${JSON.stringify(numbered(2))}${rest} }`
+      assert.equal((await run('a.jsonc', text, ['--prefix', ''])).keys['entries/1/key'], 'k2')
+    }
+  })
+
   it('refuses an export that was turned into YAML, but not a list of settings with a key and a value', async () => {
     const text = `# staging\n- key: a\n  flags: 0\n  value: ${base64('1')}\n`
     const { code, errors, keys } = await run('a.yaml', text, ['--prefix', 'p/'])

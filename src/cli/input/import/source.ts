@@ -111,8 +111,10 @@ async function detectFormat(
   // An array is more likely a list of malformed records than settings.
   if (!looksLikeRecord(first)) return format === 'json' && isArray && !hasComments ? undefined : format
   // Settings have comments more often than exports do, and may well be named "key" and "value".
-  const mayBeSettings = (hasComments || !isPlainJson(first)) && !isArray && !isMarkedAsRecord(first)
-  return mayBeSettings && !looksLikeRecord((await partAt(1)) ?? '') ? format : undefined
+  if (isArray || isMarkedAsRecord(first)) return undefined
+  const text = head.join('')
+  if (!isPlainJson(text.slice(0, text.indexOf(first) + first.length))) return format
+  return hasComments && !looksLikeRecord((await partAt(1)) ?? '') ? format : undefined
 }
 
 /** Records are read only as JSON. As settings, their values would stay encoded, under keys such as `0/value`. */
