@@ -34,6 +34,8 @@ export async function fuzz(
   writeFileSync(entry, `export { fuzz } from ${JSON.stringify(new URL('entry.ts', import.meta.url))}\n`)
   const args = [
     ...nodeArgs,
+    // For `module.register`; see module-hooks.mjs.
+    '--disable-warning=DEP0205',
     ...['--import', new URL('../../scripts/lib/erase-types.mjs', import.meta.url).href],
     ...[join(JAZZER, 'dist', 'cli.js'), entry, corpus],
     ...target.covers.flatMap((path) => ['--includes', join(ROOT, 'src', path)]),

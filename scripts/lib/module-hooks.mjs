@@ -9,7 +9,9 @@ const FIRST_SYNCHRONOUS = 25
  * @param {URL} url
  */
 export async function registerHooks(url) {
-  if (parseInt(process.versions.node) < FIRST_SYNCHRONOUS) return module.register(url)
+  // Jazzer.js instruments modules in an asynchronous hook, which sees only the output of other asynchronous ones.
+  const isFuzzing = process.env.BALSA_FUZZ_TARGET !== undefined
+  if (isFuzzing || parseInt(process.versions.node) < FIRST_SYNCHRONOUS) return module.register(url)
   const current = /** @type {typeof module & { registerHooks(hooks: unknown): void }} */ (module)
   current.registerHooks(await import(url.href))
 }
