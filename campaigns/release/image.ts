@@ -20,6 +20,7 @@ export async function startEngine(): Promise<void> {
     rmSync(state, { recursive: true, force: true })
   })
   await run(['bash', join(lab, 'engine-up.sh'), state])
+  await run(['bash', join(ROOT, 'scripts/checks/base-image.sh')])
 }
 
 export function imageObstacle(): string | false {
