@@ -41,7 +41,7 @@ export const PERMISSIONS: readonly Mutant[] = [
   {
     name: 'quota-blocks-shrinking',
     mistake: 'A prefix that is over its quota cannot be reduced by overwriting keys',
-    edits: [{ file: 'src/kv/quota-guard.ts', find: `max > 0 && after > before && `, replace: `max > 0 && ` }],
+    edits: [{ file: 'src/kv/quota-guard.ts', find: `after > before`, replace: `before >= 0` }],
     caughtBy: tests('kv/quotas'),
   },
   {
