@@ -5,18 +5,19 @@ import tls, { type SecureContextOptions } from 'node:tls'
 const CLASSIC_GROUPS = 'X25519:P-256:P-384'
 
 /**
- * Prefers the hybrid key exchange. A client sends a key share for each group with an asterisk, so that a server
- * without the hybrid needs no second round trip.
+ * Prefers the hybrid key exchange, which OpenSSL has from 3.5 on. A client sends a key share for each group with an
+ * asterisk, so that a server without the hybrid needs no second round trip.
  */
 const HYBRID_GROUPS = `*X25519MLKEM768/*${CLASSIC_GROUPS}`
 
-let groups: string | undefined
+/** Trying it out is no option: on Node.js 20, the rejection stays in OpenSSL's queue, and fails an unrelated call. */
+const HAS_HYBRID = /^(?:3\.(?:[5-9]|\d\d)|[4-9])\./.test(process.versions.openssl)
 
 /** The TLS options of clients and servers. */
 export function protocolOptions(): SecureContextOptions {
-  groups ??= isSupported(HYBRID_GROUPS) ? HYBRID_GROUPS : CLASSIC_GROUPS
+  const ecdhCurve = HAS_HYBRID ? HYBRID_GROUPS : CLASSIC_GROUPS
   // Node's flags may raise the minimum, but not lower it.
-  return { minVersion: tls.DEFAULT_MIN_VERSION === 'TLSv1.3' ? 'TLSv1.3' : 'TLSv1.2', ecdhCurve: groups }
+  return { minVersion: tls.DEFAULT_MIN_VERSION === 'TLSv1.3' ? 'TLSv1.3' : 'TLSv1.2', ecdhCurve }
 }
 
 /** The ciphers of servers: those of `--tls-cipher-list`, or else Node's, apart from any without forward secrecy. */
@@ -25,14 +26,4 @@ export function listenerCiphers(): string {
   // The variable may have a list that the executable has not applied.
   const isChosen = /--tls[-_]cipher[-_]list/.test(flags) && flags.includes(tls.DEFAULT_CIPHERS)
   return isChosen ? tls.DEFAULT_CIPHERS : `${tls.DEFAULT_CIPHERS}:!kRSA`
-}
-
-/** OpenSSL has the hybrid from version 3.5 on. Earlier ones reject the whole list. */
-function isSupported(ecdhCurve: string): boolean {
-  try {
-    tls.createSecureContext({ ecdhCurve })
-    return true
-  } catch {
-    return false
-  }
 }

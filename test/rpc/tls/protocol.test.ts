@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
 import { generateKeyPairSync } from 'node:crypto'
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
@@ -77,12 +78,11 @@ function setDefaults(
   t.after(() => void Object.assign(tls, { DEFAULT_MIN_VERSION, DEFAULT_CIPHERS }))
 }
 
+/** Asks another process, because a rejection would disturb OpenSSL in this one. */
 function hasHybrid(): boolean {
-  try {
-    return Boolean(tls.createSecureContext({ ecdhCurve: HYBRID }))
-  } catch {
-    return false
-  }
+  return (
+    spawnSync(process.execPath, ['-e', `tls.createSecureContext({ ecdhCurve: '${HYBRID}' })`]).status === 0
+  )
 }
 
 describe('the key exchange', () => {
