@@ -29,13 +29,8 @@ import { SHIPPED_NODE } from '../lib/node-versions.mjs'
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 
-/** Exact, so that a commit always gives the same files. */
-const POSTJECT = 'postject@1.0.0-alpha.6'
-
 /** Node's names of the architectures, and Debian's. */
 const ARCHITECTURES = { x64: 'amd64', arm64: 'arm64' }
-
-const SEA_FUSE = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
 
 /** As in launcher.sh. Balsa reads the proxy variables itself, and accepts values with which Node would not start. */
 const NODE_FLAGS = ['--max-semi-space-size=8', '--no-use-env-proxy']
@@ -150,17 +145,21 @@ function writeExecutable(program, arch, work, target) {
     platform: 'node',
   })
   const config = {
-    ...{ main: 'balsa.cjs', output: 'blob', disableExperimentalSEAWarning: true, execArgv: NODE_FLAGS },
+    ...{
+      main: 'balsa.cjs',
+      output: target,
+      executable: 'node',
+      disableExperimentalSEAWarning: true,
+      execArgv: NODE_FLAGS,
+    },
     // Ignores NODE_OPTIONS; see node-options.mjs.
     execArgvExtension: 'none',
     assets: Object.fromEntries(Object.keys(assets).map((name) => [name, name])),
   }
   writeFileSync(join(work, 'sea.json'), JSON.stringify(config))
-  run(join(nodePackage(process.arch), 'bin', 'node'), ['--experimental-sea-config', 'sea.json'], work)
-  writeFileSync(target, withoutReplVariable(readFileSync(join(nodePackage(arch), 'bin', 'node'))))
+  writeFileSync(join(work, 'node'), withoutReplVariable(readFileSync(join(nodePackage(arch), 'bin', 'node'))))
+  run(join(nodePackage(process.arch), 'bin', 'node'), ['--build-sea', 'sea.json'], work)
   chmodSync(target, 0o755)
-  const postject = join(tool(POSTJECT), 'dist', 'cli.js')
-  run(process.execPath, [postject, target, 'NODE_SEA_BLOB', join(work, 'blob'), '--sentinel-fuse', SEA_FUSE])
 }
 
 /**
