@@ -36,7 +36,7 @@ const [OPEN_BRACKET, BACKSLASH, CLOSE_BRACKET, OPEN_BRACE, CLOSE_BRACE] = [91, 9
 /** Can also appear between concatenated files. */
 const BYTE_ORDER_MARK = 0xfeff
 
-/** Where the splitter is in a comment. A chunk can end anywhere, even between a slash and a star. */
+/** The splitter's position within a comment. A chunk can end anywhere, even between a slash and a star. */
 type CommentState = 'none' | 'afterSlash' | 'line' | 'block' | 'afterStar'
 
 function nextCommentState(state: CommentState, code: number): CommentState {

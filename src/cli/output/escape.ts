@@ -5,7 +5,7 @@
 /** Control characters, line separators, and bidirectional text controls. */
 const CONTROLS = /[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu
 
-/** What ends a line for some reader, such as Python's `splitlines`. */
+/** Characters that some programs treat as line breaks, as Python's `splitlines` does. */
 const LINE_BREAKS = '\n\v\f\r\u001c\u001d\u001e\u0085\u2028\u2029'
 
 const SHORT_ESCAPES: Readonly<Record<string, string>> = Object.freeze({

@@ -10,7 +10,7 @@ const CLASSIC_GROUPS = 'X25519:P-256:P-384'
  */
 const HYBRID_GROUPS = `*X25519MLKEM768/*${CLASSIC_GROUPS}`
 
-/** Trying it out is no option: on Node.js 20, the rejection stays in OpenSSL's queue, and fails an unrelated call. */
+/** Not probed: on Node.js 20, a rejected group stays in OpenSSL's error queue, and fails an unrelated call. */
 const HAS_HYBRID = /^(?:3\.(?:[5-9]|\d\d)|[4-9])\./.test(process.versions.openssl)
 
 /** The TLS options of clients and servers. */
