@@ -1,7 +1,9 @@
 // The command in the environment of a Node.js application.
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { connect } from 'node:tls'
 import { clusterFile } from '../../test/cli/support/local-cluster.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { until } from '../../test/support/until.ts'
@@ -72,5 +74,35 @@ export async function useSystemCa(program: string): Promise<void> {
   for (const option of ['--use-system-ca', '--use-openssl-ca']) {
     const NODE_OPTIONS = `${FOREIGN} ${option} --dns-result-order=ipv4first`
     assert.equal(await run(lock, { ...env, NODE_OPTIONS }), 'kept\n')
+  }
+}
+
+/** A node accepts TLS 1.2 unless `NODE_OPTIONS` requires 1.3. */
+export async function requireTls13(program: string): Promise<void> {
+  const dir = mkdtempSync(join(work, 'versions-'))
+  const [port, peerPort] = await reservePorts(2)
+  await run([program, 'certs', 'init', '--dir', dir, '--node', 'n1=127.0.0.1'], BARE)
+  const addresses = ['--listen', `127.0.0.1:${port}`, '--peer-listen', `127.0.0.1:${peerPort}`]
+  const certificate = ['--tls-cert', join(dir, 'n1.crt'), '--tls-key', join(dir, 'n1.key')]
+  const target = ['--endpoints', `https://127.0.0.1:${port}`, '--tls-ca', join(dir, 'ca.crt')]
+  const ca = readFileSync(join(dir, 'ca.crt'))
+  for (const [NODE_OPTIONS, expected] of [
+    ['', 'connected'],
+    ['--tls-min-v1.3', 'ERR_SSL_TLSV1_ALERT_PROTOCOL_VERSION'],
+  ] as const) {
+    const env = { ...BARE, NODE_OPTIONS }
+    const serve = ['serve', '--data', join(dir, 'data'), ...addresses, ...certificate]
+    await using _node = new Background([program, ...serve], env)
+    await statusWhen(
+      (...args) => run([program, ...target, ...args], env),
+      () => true,
+    )
+    const socket = connect({ host: '127.0.0.1', port, ca, maxVersion: 'TLSv1.2' })
+    const outcome = await once(socket, 'secureConnect').then(
+      () => 'connected',
+      (error: NodeJS.ErrnoException) => error.code,
+    )
+    socket.destroy()
+    assert.equal(outcome, expected)
   }
 }

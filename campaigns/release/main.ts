@@ -8,7 +8,7 @@ import { followTutorial } from '../../test/docs/support/tutorial.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { until } from '../../test/support/until.ts'
 import { mountObstacle, refuseSharedDirectory, removeOldCache, repairCache, useBadMounts } from './cache.ts'
-import { useNodeOptions, useSystemCa } from './environment.ts'
+import { requireTls13, useNodeOptions, useSystemCa } from './environment.ts'
 import { imageObstacle, isImage, startEngine, useImage } from './image.ts'
 import {
   Background,
@@ -29,7 +29,6 @@ import { replacePackage, runExecutable, runPackage, verifyUnit } from './systemd
 import { buildPrevious, PREVIOUS, RELEASE_0_3 } from './previous.ts'
 import { upgrade } from './upgrade.ts'
 
-/** Later versions need a newer Node.js than 20. */
 const ARM_LIBRARIES = '/usr/aarch64-linux-gnu'
 
 /**
@@ -73,6 +72,7 @@ const STEPS: readonly Step[] = [
   },
   { name: 'options', title: "an application's NODE_OPTIONS", run: () => useNodeOptions(executable('x64')) },
   { name: 'system-ca', title: "a CA in the system's store", run: () => useSystemCa(executable('x64')) },
+  { name: 'tls-1.3', title: '--tls-min-v1.3 in NODE_OPTIONS', run: () => requireTls13(executable('x64')) },
   { name: 'repair', title: 'concurrent starts with an empty or damaged cache', run: repairCache },
   {
     name: 'old-cache',
@@ -127,7 +127,7 @@ const STEPS: readonly Step[] = [
   { name: 'leveldb', title: "a node has LevelDB's second thread", run: countCopies },
   {
     name: 'upgrade',
-    title: 'an upgrade and a rollback of the Debian package, under writes, locks and jobs',
+    title: 'an upgrade and a rollback of the Debian package, under writes, locks, jobs and crashes',
     run: async () => upgrade(flags.old ?? (await buildPrevious(work))),
   },
   {
@@ -228,6 +228,7 @@ async function usePackage(): Promise<void> {
   await useNode('deb', [balsa])
   await useNodeOptions(balsa)
   await useSystemCa(balsa)
+  await requireTls13(balsa)
   await followHints('deb-hints', balsa, 'balsa', { ...BARE, PATH: `${BARE.PATH}:${dirname(balsa)}` })
 }
 

@@ -28,8 +28,11 @@ import { Workload } from './workload.ts'
 
 const OLD_VERSION = PREVIOUS.debianVersion.replace(/^\d+:/, '')
 
+/** While this node is down, the only majority has one node of each release. */
+const CRASHING_NODE = 1
+
 /**
- * Upgrades with the level held, rolls back, and upgrades for good.
+ * Upgrades with the level held, rolls back, and upgrades for good. Each time, a leader crashes halfway.
  *
  * @param oldTree a build of the previous release
  */
@@ -85,7 +88,9 @@ export async function upgrade(oldTree: string): Promise<void> {
   ])
   await untilArchived({ balsa }, (await client.put('upgraded', 'yes')).revision)
   await balsa('archive', 'verify', '--from', archive, '--identity', identity)
-  console.log(`${workload.summary}\n${calls} calls with Balsa's own tokens, through nine restarts.`)
+  console.log(
+    `${workload.summary}\n${calls} calls with Balsa's own tokens, through nine restarts and three crashes.`,
+  )
 }
 
 interface Change {
@@ -124,6 +129,12 @@ async function rollOut(
     await workload.progress()
     await cluster.balsa('transfer-leader', `n${i}`)
     await workload.progress()
+    if (i === CRASHING_NODE) {
+      await cluster.crash(i)
+      await workload.progress()
+      cluster.restart(i, flags)
+      await statusWhen(cluster.balsa, () => true)
+    }
     for (const [key, value] of missed ?? []) {
       const entry = await client.get(key)
       assert.ok(entry && value.equals(entry.value), `${key} differs after the snapshot`)
@@ -168,6 +179,13 @@ class Machines implements AsyncDisposable {
     const node = this.#nodes[i]!
     await node[Symbol.asyncDispose]()
     assert.equal(node.child.exitCode, 0, node.output)
+    assert.doesNotMatch(node.output, /internal error/)
+  }
+
+  async crash(i: number): Promise<void> {
+    const node = this.#nodes[i]!
+    node.child.kill('SIGKILL')
+    await node[Symbol.asyncDispose]()
     assert.doesNotMatch(node.output, /internal error/)
   }
 
