@@ -24,6 +24,7 @@ import { ImpairedMinority } from './swarm/impaired-minority.ts'
 import { SuspendedClient } from './swarm/suspended-client.ts'
 import { failLeader } from './swarm/interrupted-writes.ts'
 import { ReadBursts } from './workload/read-bursts.ts'
+import { ServiceCaller } from './swarm/service-caller.ts'
 import { skewWallClocks, writeWithoutRecentStamp } from './swarm/wall-clocks.ts'
 import { type Check, needsOf } from './checks.ts'
 import { Deadline } from './deadline.ts'
@@ -82,6 +83,8 @@ const WATCH_CATCH_UP_MS = 10_000
 const SILENCE_MS = 5500
 /** The time allowed for each turn in a lock's queue after the faults end, in milliseconds. */
 const TURN_MS = 1000
+/** By the manual, a waiter whose connection breaks keeps its place for this many milliseconds. */
+const KEPT_PLACE_MS = 5000
 
 /**
  * A key with this TTL must expire within this many terms, even though each is shorter than the TTL. Each term counts
@@ -151,6 +154,7 @@ class Run {
     this.#expectNoQuota()
     this.#expectWork()
     this.#expectLocks()
+    this.#expectNoAbandonedKey()
     this.#expectService()
     if (bursts.hasStarted)
       this.#expect('serving read bursts', RECOVERY_MS, () =>
@@ -389,6 +393,17 @@ class Run {
       return waiting && `${waiting.name} did not get its locks, jobs and mirrors`
     }
     this.#expect('granting locks', limit, problem)
+  }
+
+  /** Counted from the last call, because a caller that disconnects keeps its place for a while. */
+  #expectNoAbandonedKey(): void {
+    const { plan, takers } = this.#world
+    const callers = takers.filter((taker) => taker instanceof ServiceCaller)
+    if (callers.length === 0) return
+    this.#expect('canceled lock calls', KEPT_PLACE_MS / (1 - plan.clockDrift) + WRITE_MS, () => {
+      const key = callers.map(({ abandonedKey }) => abandonedKey).find(Boolean)
+      return key && `${key} outlived its call`
+    })
   }
 
   /** The time until an abandoned lease has expired: its TTL, up to half a second of delay, and one write. */

@@ -33,7 +33,12 @@ export class ImpatientCaller extends Contender {
   #isDone = false
 
   get isServed(): boolean {
-    return this.#isDone && [...this.#abandoned].every(([key, mayStay]) => !this.#exists(key) || mayStay())
+    return this.#isDone
+  }
+
+  /** The key of a call that it has given up, which the cluster has yet to delete. */
+  get abandonedKey(): string | undefined {
+    return [...this.#abandoned].find(([key, mayStay]) => this.#exists(key) && !mayStay())?.[0]
   }
 
   start(): void {

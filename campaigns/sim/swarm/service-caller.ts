@@ -48,6 +48,10 @@ export class ServiceCaller extends Contender {
     return this.#isDone && this.#impatient!.isServed
   }
 
+  get abandonedKey(): string | undefined {
+    return this.#impatient?.abandonedKey
+  }
+
   override end(): void {
     super.end()
     this.#impatient?.end()
