@@ -126,10 +126,15 @@ async function checkRecording(): Promise<void> {
   await using servers = await Servers.start(port!)
   const text = `${JSON.stringify(await gatewayOutcomes(servers.addresses[0]), undefined, 2)}\n`
   if (record) writeFileSync(RECORDED_OUTCOMES, text)
-  const isCurrent = readFileSync(RECORDED_OUTCOMES, 'utf8') === text
+  const isCurrent = withoutSyntaxErrors(readFileSync(RECORDED_OUTCOMES, 'utf8')) === withoutSyntaxErrors(text)
   counts[isCurrent ? 'passed' : 'failed']++
   if (!isCurrent)
     console.log('failed: compare-etcd: the gateway differs from its recording; rerun with --record')
+}
+
+/** Go's JSON parser words these, so they depend on the version of Go that has built etcd. */
+function withoutSyntaxErrors(recording: string): string {
+  return recording.replace(/"400 invalid (?:character|escape sequence) .*"/g, '"400 syntax error"')
 }
 
 /** Checks that a known difference still occurs, which keeps the list accurate. */
