@@ -100,10 +100,25 @@ describe('balsa import of records', () => {
   })
 
   it('takes commented entries with nothing but keys and values for settings', async () => {
-    for (const rest of ['', ', "title": "x"']) {
-      const text = `{ // menu\n "entries": ${JSON.stringify(numbered(2))}${rest} }`
-      assert.equal((await run('a.jsonc', text, ['--prefix', ''])).keys['entries/1/key'], 'k2')
+    for (const rest of [{}, { title: 'x' }]) {
+      const rows = JSON.stringify({ entries: numbered(3), ...rest }, undefined, 2).split('\n')
+      for (let at = 1; at <= rows.length; at++)
+        for (const top of ['', '// menu\n']) {
+          const text = top + rows.toSpliced(at, 0, '// note').join('\n')
+          assert.equal((await run('a.jsonc', text, ['--prefix', ''])).keys['entries/1/key'], 'k2', text)
+        }
     }
+  })
+
+  it('finds a comment at the end of many entries before it writes any', async () => {
+    const text = `{"entries": ${JSON.stringify(numbered(5000))}, // menu\n "title": "x"}`
+    const { code, keys } = await run('a.jsonc', text, ['--prefix', ''])
+    assert.deepEqual([code, Object.keys(keys).length, keys.title], [0, 10_001, 'x'])
+  })
+
+  it('takes several objects for records, even with a comment in the first', async () => {
+    const text = `{"key":"a", /* b */ "value":"c"}\n${lines(...numbered(1))}`
+    assert.deepEqual((await run('a.json', text)).keys, { a: 'c', k1: 'v' })
   })
 
   it('refuses an export that was turned into YAML, but not a list of settings with a key and a value', async () => {

@@ -95,7 +95,8 @@ async function detectFormat(
   const format = formatOfName(basename(path).toLowerCase())
   if (format === undefined) return undefined
   const isArray = head[0]!.startsWith('[')
-  const splitter = new JsonSplitter(isEnvelope, { hasComments: true })
+  let hasEnvelope = false
+  const splitter = new JsonSplitter((text) => isEnvelope(text) && (hasEnvelope = true), { hasComments: true })
   const parts = splitter.split(head[0]!)
   const partAt = async (index: number): Promise<string | undefined> => {
     while (parts.length <= index) {
@@ -110,11 +111,25 @@ async function detectFormat(
   if (first === undefined) return hasComments && !isArray ? format : undefined
   // An array is more likely a list of malformed records than settings.
   if (!looksLikeRecord(first)) return format === 'json' && isArray && !hasComments ? undefined : format
-  // Settings have comments more often than exports do, and may well be named "key" and "value".
   if (isArray || isMarkedAsRecord(first)) return undefined
-  const text = head.join('')
-  if (!isPlainJson(text.slice(0, text.indexOf(first) + first.length))) return format
-  return hasComments && !looksLikeRecord((await partAt(1)) ?? '') ? format : undefined
+  const hasSecondRecord = looksLikeRecord((await partAt(1)) ?? '')
+  // Settings are a single object.
+  if (hasSecondRecord && !hasEnvelope) return undefined
+  // They have comments more often than exports do, and may well be named "key" and "value".
+  if (hasComments && !hasSecondRecord) return format
+  const text = await readWhole(source, head)
+  return text === undefined || isPlainJson(text) ? undefined : format
+}
+
+/** Appends the rest of the text to `head`, and returns all of it. Returns undefined once it is too long for settings. */
+async function readWhole(source: AsyncIterator<string>, head: string[]): Promise<string | undefined> {
+  for (let { length } = head.join(''); length <= MAX_SETTINGS_LENGTH;) {
+    const next = await source.next()
+    if (next.done) return head.join('')
+    head.push(next.value)
+    length += next.value.length
+  }
+  return undefined
 }
 
 /** Records are read only as JSON. As settings, their values would stay encoded, under keys such as `0/value`. */
