@@ -46,6 +46,21 @@ export function certificatesIn(pem: string): readonly X509Certificate[] {
   })
 }
 
+/** Reads a file in DER or PEM format. Throws if it has no valid certificate. */
+export function firstCertificateIn(bytes: Uint8Array): X509Certificate {
+  try {
+    return new X509Certificate(bytes)
+  } catch {
+    return certificatesIn(textOf(bytes))[0]!
+  }
+}
+
+/** Normalizes the blocks of a file that goes to OpenSSL unchecked. Text without a block is returned as it is. */
+export function normalizePem(pem: string): string {
+  const blocks = pem.matchAll(/-----BEGIN ([A-Z\d ]+)-----[^-]*-----END \1-----/g)
+  return Array.from(blocks, ([block, label]) => blocksIn(block, label!)[0]).join('') || pem
+}
+
 /**
  * Returns the private key, even if the file also has certificates. Throws if there is none, or if it is
  * password-protected.

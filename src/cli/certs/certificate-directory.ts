@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { basename, join } from 'node:path'
-import { blocksIn, certificatesIn, privateKeyIn, textOf } from '../../common/pem.ts'
+import { blocksIn, firstCertificateIn, privateKeyIn, textOf } from '../../common/pem.ts'
 import { makePrivateDirectory, PRIVATE_FILE_MODE } from '../../storage/private-directory.ts'
 import { UsageError } from '../failure.ts'
 import { Authority } from './authority.ts'
@@ -261,7 +261,7 @@ function replace(path: string, text: string): void {
 
 function readCertificate(path: string): X509Certificate {
   try {
-    return certificatesIn(textOf(readFileSync(path)))[0]!
+    return firstCertificateIn(readFileSync(path))
   } catch (error) {
     throw new UsageError(`cannot read the certificate ${path}: ${reasonOf(error)}`)
   }

@@ -83,7 +83,7 @@ export async function startOpenTelemetry(
 ): Promise<Tracer> {
   const { OTLPTraceExporter } = await EXPORTERS[settings.protocol]()
   const exportFailed = logDiagnostics(settings, logger)
-  const exporter: SpanExporter = new OTLPTraceExporter()
+  const exporter: SpanExporter = new OTLPTraceExporter(await exporterOptions(settings))
   const configured = detectResources({ detectors: [envDetector] })
   const processor = new BatchSpanProcessor({
     export(spans, done) {
@@ -100,6 +100,16 @@ export async function startOpenTelemetry(
     shutdown: () => exporter.shutdown(),
   })
   return new OpenTelemetryTracer(new BasicTracerProvider({ spanProcessors: [processor] }), settings, node)
+}
+
+async function exporterOptions({ protocol, tls }: TracingSettings): Promise<object> {
+  if (tls === undefined) return {}
+  if (protocol !== 'grpc') return { keepAlive: true, httpAgentOptions: tls }
+  // grpc-js throws if it gets only half of a pair.
+  const pair = tls.key && tls.cert ? [tls.key, tls.cert] : []
+  // The exporter accepts only the credentials of its own copy.
+  const { credentials } = await import('@grpc/grpc-js')
+  return { credentials: credentials.createSsl(tls.ca, ...pair) }
 }
 
 function resourceOf(node: TracedNode): Resource {

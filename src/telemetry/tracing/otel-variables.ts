@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs'
+import { normalizePem, textOf } from '../../common/pem.ts'
 
 export type Protocol = 'http/protobuf' | 'http/json' | 'grpc'
 
@@ -9,13 +10,18 @@ export interface TracingSettings {
   readonly logLevel: string
   /** Texts that must never be logged. */
   readonly secrets: readonly string[]
+  /** Undefined without TLS, or without files for it. The SDK would pass the files to OpenSSL as they were saved. */
+  readonly tls: TlsFiles | undefined
 }
+
+export type TlsFiles = Readonly<Record<'ca' | 'cert' | 'key', Buffer | undefined>>
 
 const PROTOCOLS: readonly Protocol[] = ['http/protobuf', 'http/json', 'grpc']
 const PROPAGATORS = ['tracecontext', 'baggage', 'b3', 'b3multi', 'none']
 const SAMPLERS = ['always_on', 'always_off', 'traceidratio'].flatMap((name) => [name, `parentbased_${name}`])
 const LOG_LEVELS = ['none', 'error', 'warn', 'info', 'debug', 'verbose', 'all']
 const BOOLEANS = ['true', 'false']
+const PEM_OPTIONS = ['CERTIFICATE', 'CLIENT_CERTIFICATE', 'CLIENT_KEY']
 
 /** Exporters in the specification that a node does not have. Whoever selects one does not want OTLP. */
 const OTHER_EXPORTERS = ['zipkin', 'jaeger', 'console', 'logging', 'otlp/stdout']
@@ -91,7 +97,7 @@ export function readOtelVariables(
     if (variables.integer(name, 0) === 0) env[name] = String(MAX_INTEGER)
   for (const name of otlp('COMPRESSION')) variables.choice(name, ['gzip', 'none'])
   for (const name of otlp('INSECURE')) variables.choice(name, BOOLEANS)
-  for (const name of ['CERTIFICATE', 'CLIENT_CERTIFICATE', 'CLIENT_KEY'].flatMap(otlp))
+  for (const name of PEM_OPTIONS.flatMap(otlp))
     variables.check(name, 'the path of a readable PEM file', isPemFile)
   for (const name of otlp('HEADERS'))
     for (const value of variables.headers(name, protocol)) secrets.push(value, value.split(' ').at(-1)!)
@@ -110,7 +116,19 @@ export function readOtelVariables(
     propagators: variables.list('OTEL_PROPAGATORS', PROPAGATORS) ?? ['tracecontext', 'baggage'],
     logLevel: variables.choice('OTEL_LOG_LEVEL', LOG_LEVELS) ?? 'warn',
     secrets: secrets.filter(({ length }) => length >= MIN_SECRET_LENGTH),
+    tls: tlsFilesOf(variables),
   }
+}
+
+function tlsFilesOf(variables: Variables): TlsFiles | undefined {
+  const valueOf = (option: string): string | undefined =>
+    otlp(option)
+      .map((name) => variables.text(name))
+      .find(Boolean)
+  const scheme = /^https?(?=:\/\/)/i.exec(valueOf('ENDPOINT') ?? 'http://')?.[0].toLowerCase()
+  if (scheme === undefined ? valueOf('INSECURE') === 'true' : scheme === 'http') return undefined
+  const [ca, cert, key] = PEM_OPTIONS.map(valueOf).map((path) => (path ? readPem(path) : undefined))
+  return (ca ?? cert ?? key) && { ca, cert, key }
 }
 
 /** Warnings never quote a value, because a secret may have been put in the wrong variable. */
@@ -215,9 +233,13 @@ function urlOf(endpoint: string, protocol: Protocol): URL | undefined {
     : undefined
 }
 
+function readPem(path: string): Buffer {
+  return Buffer.from(normalizePem(textOf(readFileSync(path))))
+}
+
 function isPemFile(path: string): boolean {
   try {
-    return readFileSync(path, 'latin1').includes('-----BEGIN ')
+    return readPem(path).includes('-----BEGIN ')
   } catch {
     return false
   }

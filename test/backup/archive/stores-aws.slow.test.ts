@@ -389,7 +389,7 @@ describe('a proxy for S3', () => {
     process.env.HTTPS_PROXY = proxy
     await refused(whoAmI(), 'UNAVAILABLE', /certificate/)
     targets.length = 0
-    process.env.AWS_CA_BUNDLE = write('ca.pem', authority.ca)
+    process.env.AWS_CA_BUNDLE = write('ca.pem', authority.ca.replaceAll(/^/gm, '  '))
     assert.equal(await whoAmI(), 'web identity: role-of-one')
     assert.deepEqual(targets, [process.env.AWS_ENDPOINT_URL_STS, process.env.AWS_ENDPOINT_URL_S3])
   })

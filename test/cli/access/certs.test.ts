@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { readdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import type { AddressInfo } from 'node:net'
@@ -134,6 +135,16 @@ describe('balsa certs', () => {
       await certs.make(...command)
     }
     assert.equal(await handshake({ ...server, crl: certs.read('ca.crl') }, client), 'CERT_REVOKED')
+  })
+
+  it('is not disturbed by a certificate in DER format', async () => {
+    const certs = new Certs()
+    await certs.make('init', '--node', 'n1', '--client', 'app')
+    const other = new Certs()
+    await other.make('init', '--node', 'n1')
+    writeFileSync(join(certs.dir, 'other.crt'), new X509Certificate(other.read('ca.crt')).raw)
+    assert.equal((await certs.make('renew', '--all')).length, 2)
+    await certs.make('revoke', 'app')
   })
 
   it('revokes a certificate and all those it replaced', async () => {

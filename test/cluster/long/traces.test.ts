@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { createServer } from 'node:http'
+import { writeFileSync } from 'node:fs'
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
+import https from 'node:https'
 import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { beforeEach, describe, it, type TestContext } from 'node:test'
 import * as grpc from '@grpc/grpc-js'
@@ -13,6 +16,7 @@ import { startTracing } from '../../../src/telemetry/tracing/tracing.ts'
 import { kvMethods } from '../../../src/wire/services.ts'
 import { allFeatures, peersOf } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { Authority, type Pair } from '../../support/tls/authority.ts'
 import { until } from '../../support/until.ts'
 
 interface Span {
@@ -25,6 +29,8 @@ interface Span {
 }
 
 type Attributes = { key: string; value: { stringValue?: string; intValue?: number } }[]
+
+type ServerTls = Pair & { readonly ca: string }
 
 function valuesOf(attributes: Attributes): Record<string, string | number | undefined> {
   return Object.fromEntries(attributes.map(({ key, value }) => [key, value.stringValue ?? value.intValue]))
@@ -41,9 +47,10 @@ const NODE = {
 const CALLER = 'cd'.repeat(8)
 
 /** Starts an OTLP receiver and points the environment to it. Returns the bodies that it gets. */
-async function collector(t: TestContext, status = 200, answer = ''): Promise<string[]> {
+async function collector(t: TestContext, status = 200, answer = '', tls?: ServerTls): Promise<string[]> {
   const bodies: string[] = []
-  const server = createServer((request, response) => {
+  const server = tls ? https.createServer({ ...tls, requestCert: true }) : createServer()
+  server.on('request', (request: IncomingMessage, response: ServerResponse) => {
     void buffer(request).then((body) => {
       bodies.push(body.toString())
       response.writeHead(status, { connection: 'close' }).end(answer)
@@ -51,8 +58,39 @@ async function collector(t: TestContext, status = 200, answer = ''): Promise<str
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   t.after(() => server.close())
-  process.env.OTEL_EXPORTER_OTLP_ENDPOINT = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  sendTo((server.address() as AddressInfo).port, tls)
   return bodies
+}
+
+/** Like `collector`, for gRPC. */
+async function grpcCollector(t: TestContext, tls?: ServerTls): Promise<string[]> {
+  const server = new grpc.Server()
+  t.after(() => server.forceShutdown())
+  const bodies: string[] = []
+  const Export: grpc.handleUnaryCall<Buffer, Buffer> = ({ request }, answer) => {
+    bodies.push(request.toString())
+    answer(null, Buffer.alloc(0))
+  }
+  const path = '/opentelemetry.proto.collector.trace.v1.TraceService/Export'
+  server.addService({ Export: { ...kvMethods.Put, path } }, { Export })
+  const credentials = tls
+    ? grpc.ServerCredentials.createSsl(
+        Buffer.from(tls.ca),
+        [{ cert_chain: Buffer.from(tls.cert), private_key: Buffer.from(tls.key) }],
+        true,
+      )
+    : grpc.ServerCredentials.createInsecure()
+  const port = await new Promise<number>((resolve) =>
+    server.bindAsync('127.0.0.1:0', credentials, (_, bound) => resolve(bound)),
+  )
+  sendTo(port, tls)
+  process.env.OTEL_EXPORTER_OTLP_PROTOCOL = 'grpc'
+  return bodies
+}
+
+function sendTo(port: number, tls: ServerTls | undefined): void {
+  // grpc-js sends the host as the server's name, which cannot be an address.
+  process.env.OTEL_EXPORTER_OTLP_ENDPOINT = `${tls ? 'https://localhost' : 'http://127.0.0.1'}:${port}`
 }
 
 function spansIn(body: string): Span[] {
@@ -175,23 +213,26 @@ describe('traces', () => {
   })
 
   it('are sent over gRPC', async (t) => {
-    const server = new grpc.Server()
-    t.after(() => server.forceShutdown())
-    let body = ''
-    const Export: grpc.handleUnaryCall<Buffer, Buffer> = ({ request }, answer) => {
-      body += request.toString()
-      answer(null, Buffer.alloc(0))
-    }
-    const path = '/opentelemetry.proto.collector.trace.v1.TraceService/Export'
-    server.addService({ Export: { ...kvMethods.Put, path } }, { Export })
-    const port = await new Promise<number>((resolve) =>
-      server.bindAsync('127.0.0.1:0', grpc.ServerCredentials.createInsecure(), (_, bound) => resolve(bound)),
-    )
-    process.env.OTEL_EXPORTER_OTLP_ENDPOINT = `http://127.0.0.1:${port}`
-    process.env.OTEL_EXPORTER_OTLP_PROTOCOL = 'grpc'
+    const bodies = await grpcCollector(t)
     await sendOne()
-    await until('the span', () => body.includes('the last span'))
+    await until('the span', () => bodies.join().includes('the last span'))
   })
+
+  for (const protocol of ['HTTP', 'gRPC'])
+    it(`are sent over ${protocol} with mutual TLS, although the files are indented`, async (t) => {
+      const authority = await Authority.create()
+      const { cert, key } = await authority.issue('n1', { use: 'client' })
+      const dir = temporaryDirectory()
+      const files = { CERTIFICATE: authority.ca, CLIENT_CERTIFICATE: cert, CLIENT_KEY: key }
+      for (const [name, text] of Object.entries(files)) {
+        writeFileSync(join(dir, name), text.replaceAll(/^/gm, '  '))
+        process.env[`OTEL_EXPORTER_OTLP_${name}`] = join(dir, name)
+      }
+      const tls = { ca: authority.ca, ...(await authority.issue('localhost')) }
+      const bodies = await (protocol === 'gRPC' ? grpcCollector(t, tls) : collector(t, 200, '', tls))
+      await sendOne()
+      await until('the span', () => bodies.join().includes('the last span'), { evidence: () => log })
+    })
 
   it('are rate-limited per second, separately for callers that trace', async (t) => {
     await collector(t)

@@ -3,6 +3,7 @@ import { isIP } from 'node:net'
 import { devNull, homedir } from 'node:os'
 import { join } from 'node:path'
 import { InvalidArgumentError } from '../../../common/errors.ts'
+import { normalizePem } from '../../../common/pem.ts'
 import { encodingOf } from '../../../common/text.ts'
 import { loadPackage } from '../../../workarounds/load-package.ts'
 
@@ -73,7 +74,7 @@ export async function s3Settings(env: NodeJS.ProcessEnv): Promise<S3Settings> {
     endpoint: endpointOf(configured || `https://${service}.${region}.${partition(region).dnsSuffix}`),
     addressing: configured && style === 'auto' ? 'path' : style,
     kmsKey,
-    ca: ca ? await readConfiguredFile(ca) : undefined,
+    ca: ca ? normalizePem(await readConfiguredFile(ca)) : undefined,
     profileName,
     profiles,
     files,

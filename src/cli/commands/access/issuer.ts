@@ -7,6 +7,7 @@ import {
   bindingWarning,
 } from '../../../client/access/issuers.ts'
 import { systemClock } from '../../../common/clock.ts'
+import { normalizePem } from '../../../common/pem.ts'
 import type { Invocation, CliContext } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import { readText } from '../../input/text-input.ts'
@@ -83,7 +84,7 @@ export function addIssuer(program: Command, invocation: Invocation): void {
     await change(add, { action: 'setIssuer', issuer, url, audience, jwksUrl, jwks, ca, kubernetes })
     if (kubernetes || jwks !== undefined) return
     const { fetchKeySet } = await import('../../../config/issuer-key-source.ts')
-    const source = { url, jwksUrl: jwksUrl ?? '', jwks: '', ca: ca ?? '', kubernetes }
+    const source = { url, jwksUrl: jwksUrl ?? '', jwks: '', ca: normalizePem(ca ?? ''), kubernetes }
     await fetchKeySet(source, systemClock({ keepAlive: true })).catch(({ message }: Error) =>
       warn(
         context,
