@@ -8,6 +8,7 @@ import { TESTED_NODES } from '../../scripts/lib/node-versions.mjs'
 import {
   flagsFor,
   HEAP_FLAGS,
+  OPTIMIZER_FLAGS,
   QUIET_FLAGS,
   REVIEWED_NODES,
   WARM_UP_FLAGS,
@@ -39,7 +40,7 @@ function check(env: NodeJS.ProcessEnv): string {
     REVIEWED_NODES.includes(parseInt(version)),
     `review docs/workarounds.md for Node.js ${version}, then add it to REVIEWED_NODES and, if it is LTS, to TESTED_NODES`,
   )
-  const flags = flagsFor([...HEAP_FLAGS, ...QUIET_FLAGS, ...WARM_UP_FLAGS], version)
+  const flags = flagsFor([...HEAP_FLAGS, ...OPTIMIZER_FLAGS, ...QUIET_FLAGS, ...WARM_UP_FLAGS], version)
   node(...flags.map(({ flag }) => flag), '--heap-growing-percent=50', '--eval', '')
   const defaults = node('--v8-options')
   for (const { usual } of flags)

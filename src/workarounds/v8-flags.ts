@@ -23,6 +23,10 @@ export const HEAP_FLAGS: readonly V8Flag[] = [
   // happens, and a full collection, which costs a hundred times as much, frees every 20 MB of messages instead.
   // Node 26 has no such flag, and relies on heap-headroom.ts.
   { flag: '--scavenger-max-new-space-capacity-mb=2', nodes: [24] },
+]
+
+/** The flags that every command needs once V8 optimizes its code. */
+export const OPTIMIZER_FLAGS: readonly V8Flag[] = [
   // V8 aborts if a collection during a fast call into Node, such as `Buffer.compare`, discards the caller's optimized code.
   { flag: '--no-turbo-fast-api-calls', nodes: [25, 26] },
 ]
