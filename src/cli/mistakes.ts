@@ -2,6 +2,7 @@
 import type { Command } from 'commander'
 import { type CliContext, writeLines } from './context.ts'
 import { UsageError } from './failure.ts'
+import { quote } from './input/shell-words.ts'
 
 /** Subcommands of other commands. */
 const VERBS: ReadonlySet<string> = new Set([
@@ -39,7 +40,7 @@ export async function checkPrefixes(command: Command, context: CliContext): Prom
     const flag = command.name() === 'grant' ? ' --prefix' : ''
     await warn(
       context,
-      `"${prefix as string}" is taken literally, because there are no wildcards. For all keys that start with "${start}", use '${start}'${flag}`,
+      `"${prefix as string}" is taken literally, because there are no wildcards. For all keys that start with "${start}", use ${quote(start)}${flag}`,
     )
   }
 }

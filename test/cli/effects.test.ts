@@ -30,7 +30,7 @@ describe('a command that may not do what was meant', () => {
       'delete --prefix tmp/*',
       'copy tmp/* old/',
     ])
-      assert.match((await run(line)).errors, /warning: "tmp\/[*…]" is taken literally.* use 'tmp\/'/, line)
+      assert.match((await run(line)).errors, /warning: "tmp\/[*…]" is taken literally.* use tmp\//, line)
     assert.match((await run('quota ls')).text, /^tmp\/\* /m)
     for (const line of [
       'put tmp/* 1',
