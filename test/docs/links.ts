@@ -21,7 +21,8 @@ export function linksOf(text: string): Link[] {
 /** The anchors of a page's headings, as GitHub makes them. */
 export function anchorsOf(text: string): string[] {
   const headings = Array.from(text.matchAll(/^#+ (.*)$/gm), ([, heading = '']) => heading)
-  return headings.map((heading) =>
+  const formerHeadings = Array.from(text.matchAll(/<a id="([\w-]+)"><\/a>/g), ([, id = '']) => id)
+  return [...headings, ...formerHeadings].map((heading) =>
     heading
       .toLowerCase()
       .replaceAll(/[^\w -]/g, '')
