@@ -86,6 +86,9 @@ const TURN_MS = 1000
 /** By the manual, a waiter whose connection breaks keeps its place for this many milliseconds. */
 const KEPT_PLACE_MS = 5000
 
+/** How long a client may take to notice that a rate limit has been removed, in milliseconds. */
+const RATE_LIMIT_PAUSE_MS = 1500
+
 /**
  * A key with this TTL must expire within this many terms, even though each is shorter than the TTL. Each term counts
  * for at least one second.
@@ -311,9 +314,13 @@ class Run {
     world.checked('ending operations')
     const countEntries = (): number =>
       world.clients.reduce((sum, { scannedEntries }) => sum + scannedEntries, 0)
-    for (let before = -1; before < countEntries();) {
-      before = countEntries()
-      if (this.#until(world.events.now + limitMs, () => clients.every(({ idle }) => idle))) return
+    const removalDeadline = world.events.now + RECOVERY_MS
+    for (let mayContinue = true; mayContinue;) {
+      const [before, since] = [countEntries(), world.events.now]
+      if (this.#until(since + limitMs, () => clients.every(({ idle }) => idle))) return
+      if (world.breach !== undefined) return
+      const isPaced = since < Math.min(world.rateLimitedUntil, removalDeadline) + RATE_LIMIT_PAUSE_MS
+      mayContinue = before < countEntries() || world.excuse('a scan waits for a rate limit', isPaced)
     }
     world.broken('ending operations', `an operation made no progress for ${limitMs} ms`)
   }
