@@ -151,14 +151,14 @@ Install it from its .tgz file: packages named \`balsa\` or \`balsa-client\` on n
 }
 
 /**
- * Keeps the three latest sections, so that the package does not grow with every release.
+ * Keeps the two latest sections, so that the package does not grow with every release.
  *
  * @param {string} changelog
  */
 function recentChanges(changelog) {
   const [intro, ...sections] = changelog.split(/^(?=## )/m)
   const earlier = '## Earlier releases\n\nSee `balsa/CHANGELOG.md`.\n\n'
-  return [intro, ...sections.slice(0, 3), earlier, sections.at(-1)].join('')
+  return [intro, ...sections.slice(0, 2), earlier, sections.at(-1)].join('')
 }
 
 /**
