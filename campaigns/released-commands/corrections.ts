@@ -17,5 +17,10 @@ export const CORRECTIONS: Readonly<Record<string, readonly Correction[]>> = {
       difference: /^output: nothing → "nodes":"N":"disk":"freeInodes":N$/,
       reason: 'A status has a new field for the free inodes.',
     },
+    {
+      run: /^status \[/,
+      difference: /^output: nothing → Oldest release that can run this cluster: N \(feature level N\)\.$/,
+      reason: 'The status for people says how far the cluster can be rolled back.',
+    },
   ],
 }
