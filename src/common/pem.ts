@@ -5,6 +5,12 @@ import { encodingOf } from './text.ts'
 // because there is no line break between two blocks, it silently ignores the rest of the file. So it is only given
 // what has been parsed here.
 
+/** The start of a block that has been commented out, such as a retired CA. */
+const COMMENTED_BEGIN = /^[^\S\r\n]*(?:#|;|\/\/)[#;/ \t]*-----BEGIN /gm
+
+/** A block that starts a line or follows another block, and not one that a comment mentions. */
+const BLOCK = /-----BEGIN (?<=(?:^|-----)\s*-----BEGIN )([A-Z\d ]+)-----[^-]*-----END \1-----/gm
+
 /** Decodes a file as text. CA bundles contain comments in many encodings, which are harmless. */
 export function textOf(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes)).decode(bytes)
@@ -16,7 +22,7 @@ export function textOf(bytes: Uint8Array): string {
  */
 export function blocksIn(pem: string, label: string): readonly string[] {
   const [begin, end] = [`-----BEGIN ${label}-----`, `-----END ${label}-----`]
-  const [, ...parts] = pem.split(begin)
+  const [, ...parts] = pem.replaceAll(COMMENTED_BEGIN, '').split(begin)
   if (parts.length === 0) throw new Error(`it has no ${begin} line, so it is not in PEM format`)
   return parts.map((part, index) => {
     const [content = ''] = part.split('-----', 1)
@@ -57,8 +63,7 @@ export function firstCertificateIn(bytes: Uint8Array): X509Certificate {
 
 /** Normalizes the blocks of a file that goes to OpenSSL unchecked. Text without a block is returned as it is. */
 export function normalizePem(pem: string): string {
-  const blocks = pem.matchAll(/-----BEGIN ([A-Z\d ]+)-----[^-]*-----END \1-----/g)
-  return Array.from(blocks, ([block, label]) => blocksIn(block, label!)[0]).join('') || pem
+  return Array.from(pem.matchAll(BLOCK), ([block, label]) => blocksIn(block, label!)[0]).join('') || pem
 }
 
 /**
@@ -67,7 +72,7 @@ export function normalizePem(pem: string): string {
  */
 export function privateKeyIn(pem: string): string {
   const [, label = 'PRIVATE KEY', header] =
-    /-----BEGIN ([A-Z ]*PRIVATE KEY)-----\s*(Proc-Type:)?/.exec(pem) ?? []
+    /-----BEGIN ([A-Z ]*PRIVATE KEY)-----\s*(Proc-Type:)?/.exec(pem.replaceAll(COMMENTED_BEGIN, '')) ?? []
   if (label.startsWith('ENCRYPTED') || header !== undefined)
     throw new Error('the key has a password: remove it with `openssl pkey -in FILE -out NEW_FILE`')
   const key = blocksIn(pem, label)[0]!

@@ -10,6 +10,7 @@ import { callConsole } from '../../support/console.ts'
 import { AUDIENCE, IdentityProvider } from '../../support/identity-provider.ts'
 import { allFeatures, LiveCluster, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
+import { Authority } from '../../support/tls/authority.ts'
 import { until } from '../../support/until.ts'
 import { fakeWorld } from '../support/fake-context.ts'
 import { openBackup } from '../../../src/client/admin/backup.ts'
@@ -255,6 +256,16 @@ describe('a binding that may admit strangers', () => {
 })
 
 describe('an issuer', () => {
+  it('is reached with a CA file that is indented, below a CA that is commented out', async () => {
+    await using site = await Site.start()
+    const [retired, current] = [await Authority.create(), await Authority.create()]
+    await using provider = await IdentityProvider.start(await current.issue('sso'))
+    const file = join(site.dir, 'ca.pem')
+    writeFileSync(file, `${retired.ca.replaceAll(/^/gm, '# ')}\n${current.ca.replaceAll(/^/gm, '  ')}`)
+    const add = ['issuer', 'add', 'own', '--url', provider.url, '--audience', AUDIENCE, '--ca', file]
+    assert.equal(await site.run(add), '0 OK ')
+  })
+
   it('is refused if it is unsafe or ambiguous', async () => {
     await using site = await Site.start()
     const secret = join(site.dir, 'jwks')
