@@ -105,11 +105,14 @@ export async function startOpenTelemetry(
 async function exporterOptions({ protocol, tls }: TracingSettings): Promise<object> {
   if (tls === undefined) return {}
   if (protocol !== 'grpc') return { keepAlive: true, httpAgentOptions: tls }
-  // grpc-js throws if it gets only half of a pair.
-  const pair = tls.key && tls.cert ? [tls.key, tls.cert] : []
   // The exporter accepts only the credentials of its own copy.
   const { credentials } = await import('@grpc/grpc-js')
-  return { credentials: credentials.createSsl(tls.ca, ...pair) }
+  try {
+    return { credentials: credentials.createSsl(tls.ca, tls.key, tls.cert) }
+  } catch (cause) {
+    const advice = 'OTEL_EXPORTER_OTLP_CLIENT_KEY must be the key of the certificate, without a password'
+    throw new Error(`${advice} (${(cause as Error).message})`, { cause })
+  }
 }
 
 function resourceOf(node: TracedNode): Resource {

@@ -128,7 +128,9 @@ function tlsFilesOf(variables: Variables): TlsFiles | undefined {
   const scheme = /^https?(?=:\/\/)/i.exec(valueOf('ENDPOINT') ?? 'http://')?.[0].toLowerCase()
   if (scheme === undefined ? valueOf('INSECURE') === 'true' : scheme === 'http') return undefined
   const [ca, cert, key] = PEM_OPTIONS.map(valueOf).map((path) => (path ? readPem(path) : undefined))
-  return (ca ?? cert ?? key) && { ca, cert, key }
+  // Half of a pair is left to the SDK, which warns about it.
+  if ((cert === undefined) !== (key === undefined)) return undefined
+  return (ca ?? cert) && { ca, cert, key }
 }
 
 /** Warnings never quote a value, because a secret may have been put in the wrong variable. */

@@ -234,6 +234,23 @@ describe('traces', () => {
       await until('the span', () => bodies.join().includes('the last span'), { evidence: () => log })
     })
 
+  it('warn about a client certificate whose key is missing or wrong', async (t) => {
+    const authority = await Authority.create()
+    const tls = { ca: authority.ca, ...(await authority.issue('localhost')) }
+    await grpcCollector(t, tls)
+    const setFile = (name: string, text: string) => {
+      const path = join(temporaryDirectory(), name)
+      writeFileSync(path, text)
+      process.env[`OTEL_EXPORTER_OTLP_${name}`] = path
+    }
+    setFile('CLIENT_CERTIFICATE', (await authority.issue('n1', { use: 'client' })).cert)
+    await sendOne()
+    assert.match(log, /cannot send traces.* private key/)
+    setFile('CLIENT_KEY', tls.key)
+    assert.equal(await start(), undefined)
+    assert.match(log, /tracing disabled: OTEL_EXPORTER_OTLP_CLIENT_KEY must be/)
+  })
+
   it('are rate-limited per second, separately for callers that trace', async (t) => {
     await collector(t)
     const tracer = (await start())!
