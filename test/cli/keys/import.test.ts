@@ -116,6 +116,36 @@ describe('balsa import of records', () => {
     assert.deepEqual([code, Object.keys(keys).length, keys.title], [0, 10_001, 'x'])
   })
 
+  it('takes entries for records despite a comma after the last one', async () => {
+    for (const top of ['', '// staging\n'])
+      for (const count of [1, 2, 5000]) {
+        const text = `${top}{"entries": ${JSON.stringify(numbered(count)).replace(/]$/, ',]')}}`
+        const { keys } = await run('a.json', text, ['--prefix', ''])
+        assert.deepEqual([Object.keys(keys).length, keys.k1], [count, 'v'])
+      }
+  })
+
+  it('takes entries beside another field for settings, in either order', async () => {
+    const entries = numbered(5000)
+    for (const content of [
+      { entries, title: 'x' },
+      { title: 'x', entries },
+    ]) {
+      const text = JSON.stringify(content)
+      const refused = await run('a.json', text)
+      assert.deepEqual([refused.code, refused.keys], [2, {}])
+      const { code, keys } = await run('a.json', text, ['--prefix', ''])
+      assert.deepEqual([code, Object.keys(keys).length, keys.title], [0, 10_001, 'x'])
+    }
+  })
+
+  it('says how to import as records what it takes for settings', async () => {
+    const text = `${lines(...numbered(1))}// ${lines(...numbered(1))}`
+    assert.match((await run('a.json', text, ['--prefix', ''])).errors, /as settings.* pass --format balsa/)
+    assert.deepEqual((await run('a.json', text, ['--format', 'balsa'])).keys, { k1: 'v' })
+    assert.doesNotMatch((await run('a.json', '{"a": 1}', ['--prefix', ''])).errors, /as settings/)
+  })
+
   it('takes several objects for records, even with a comment in the first', async () => {
     const text = `{"key":"a", /* b */ "value":"c"}\n${lines(...numbered(1))}`
     assert.deepEqual((await run('a.json', text)).keys, { a: 'c', k1: 'v' })

@@ -1,18 +1,15 @@
-import { basename } from 'node:path'
-import { JsonSplitter } from '../../../common/json.ts'
 import type { CliContext } from '../../context.ts'
 import { UsageError } from '../../failure.ts'
 import { sourceName, textChunks, utf8OrLatin1 } from '../text-input.ts'
+import { detectFormat, formatOfName, MAX_SETTINGS_LENGTH, type SettingsFormat } from './detection.ts'
 import { envItems } from './env.ts'
 import { type Item, lineError, type Warn } from './item.ts'
-import { isEnvelope, looksLikeRecord, recordItems, isMarkedAsRecord, isPlainJson } from './records.ts'
+import { looksLikeRecord, recordItems, isMarkedAsRecord } from './records.ts'
 import { propertiesItems } from './properties.ts'
 import { readLeadingComments } from './leading-comments.ts'
 
 /** The values of `--format`. */
 export const FORMATS = ['balsa', 'consul', 'etcd', 'json', 'yaml', 'env', 'properties'] as const
-
-type SettingsFormat = 'json' | 'yaml' | 'env' | 'properties'
 
 /** The flags that determine how a file is read. */
 export interface SourceOptions {
@@ -20,9 +17,6 @@ export interface SourceOptions {
   readonly prefix?: string
   readonly document?: number
 }
-
-/** Maximum size of a settings file in characters, because settings are parsed in memory. */
-const MAX_SETTINGS_LENGTH = 16 * 1024 * 1024
 
 const MAX_WARNINGS = 20
 
@@ -45,14 +39,14 @@ export async function* readItems(
     report(warned.size > MAX_WARNINGS ? 'further warnings are omitted' : `line ${line}: ${message}`)
   }
   // Java wrote these files in ISO 8859-1 before version 9, and still falls back to it.
-  const mayBeLatin1 = (explicitFormat ?? formatOfName(basename(path).toLowerCase())) === 'properties'
+  const mayBeLatin1 = (explicitFormat ?? formatOfName(path)) === 'properties'
   const source = mayBeLatin1
     ? utf8OrLatin1(path, context, 2 * MAX_SETTINGS_LENGTH)
     : textChunks(path, context)
   try {
     const { comments, rest } = await readLeadingComments(source)
     const head = [rest]
-    const format = explicitFormat ?? (await detectFormat(path, source, head, comments.trim() !== ''))
+    const format = explicitFormat ?? (await detectFormat(path, source, head, comments.trim() !== '', report))
     const chunksAfter = async function* (top: string): AsyncIterable<string> {
       yield top
       yield* head
@@ -81,57 +75,6 @@ export async function* readItems(
   }
 }
 
-/**
- * Returns undefined for records, regardless of the file name.
- *
- * @param head the text so far, to which the text that this function consumes is appended
- */
-async function detectFormat(
-  path: string,
-  source: AsyncIterator<string>,
-  head: string[],
-  hasComments: boolean,
-): Promise<SettingsFormat | undefined> {
-  const format = formatOfName(basename(path).toLowerCase())
-  if (format === undefined) return undefined
-  const isArray = head[0]!.startsWith('[')
-  let hasEnvelope = false
-  const splitter = new JsonSplitter((text) => isEnvelope(text) && (hasEnvelope = true), { hasComments: true })
-  const parts = splitter.split(head[0]!)
-  const partAt = async (index: number): Promise<string | undefined> => {
-    while (parts.length <= index) {
-      const next = await source.next()
-      if (next.done) return [...parts, ...splitter.end()][index]?.text
-      head.push(next.value)
-      for (const part of splitter.split(next.value)) parts.push(part)
-    }
-    return parts[index]!.text
-  }
-  const first = await partAt(0)
-  if (first === undefined) return hasComments && !isArray ? format : undefined
-  // An array is more likely a list of malformed records than settings.
-  if (!looksLikeRecord(first)) return format === 'json' && isArray && !hasComments ? undefined : format
-  if (isArray || isMarkedAsRecord(first)) return undefined
-  const hasSecondRecord = looksLikeRecord((await partAt(1)) ?? '')
-  // Settings are a single object.
-  if (hasSecondRecord && !hasEnvelope) return undefined
-  // They have comments more often than exports do, and may well be named "key" and "value".
-  if (hasComments && !hasSecondRecord) return format
-  const text = await readWhole(source, head)
-  return text === undefined || isPlainJson(text) ? undefined : format
-}
-
-/** Appends the rest of the text to `head`, and returns all of it. Returns undefined once it is too long for settings. */
-async function readWhole(source: AsyncIterator<string>, head: string[]): Promise<string | undefined> {
-  for (let { length } = head.join(''); length <= MAX_SETTINGS_LENGTH;) {
-    const next = await source.next()
-    if (next.done) return head.join('')
-    head.push(next.value)
-    length += next.value.length
-  }
-  return undefined
-}
-
 /** Records are read only as JSON. As settings, their values would stay encoded, under keys such as `0/value`. */
 function assertNoExport(items: readonly Item[]): void {
   const fields = items.flatMap(({ key, value }) => {
@@ -144,13 +87,6 @@ function assertNoExport(items: readonly Item[]): void {
       items[0]!.line,
       'this looks like an export, but is not JSON. Convert it to JSON, or pass --format yaml to import it as settings',
     )
-}
-
-function formatOfName(name: string): SettingsFormat | undefined {
-  if (/\.jsonc?$/.test(name)) return 'json'
-  if (name.endsWith('.properties')) return 'properties'
-  if (/\.ya?ml$/.test(name)) return 'yaml'
-  return /^\.env\.|\.env$/.test(name) ? 'env' : undefined
 }
 
 async function settingsItems(
