@@ -26,19 +26,20 @@ const LATE_CALLS = 12
  */
 export class ImpatientCaller extends Contender {
   /** The keys of the calls that it has given up, each with a test for the manual's reasons why it may stay. */
-  readonly #abandoned = new Map<string, () => boolean>()
+  readonly #expired = new Map<string, () => boolean>()
+  readonly #disconnected = new Map<string, () => boolean>()
   #lease = 0n
   #names = 0
   #lateCalls = 0
   #isDone = false
 
   get isServed(): boolean {
-    return this.#isDone
+    return this.#isDone && this.#leftOf(this.#expired) === undefined
   }
 
-  /** The key of a call that it has given up, which the cluster has yet to delete. */
+  /** The key of the call whose connection it has closed, until the cluster deletes it. */
   get abandonedKey(): string | undefined {
-    return [...this.#abandoned].find(([key, mayStay]) => this.#exists(key) && !mayStay())?.[0]
+    return this.#leftOf(this.#disconnected)
   }
 
   start(): void {
@@ -68,7 +69,7 @@ export class ImpatientCaller extends Contender {
         return void this.world.writeAsRoot({ type: 'delete', key: Buffer.from(key) })
       this.count('service calls expired')
       this.world.checked('canceled lock calls')
-      this.#abandoned.set(key, mayStay)
+      this.#expired.set(key, mayStay)
       // The planned faults rarely strike while the call's write is still in flight.
       const { isInjectingFaults, leader, network } = this.world
       if (!this.#isDone && leader !== undefined && this.rng.chance(isInjectingFaults ? 0.05 : 0.5))
@@ -89,7 +90,7 @@ export class ImpatientCaller extends Contender {
       await this.process.sleep(RECONNECT_MS)
       if (!this.#exists(key)) this.world.broken('locks', `${key} lost its place with its connection`)
       this.count('service calls disconnected')
-      this.#abandoned.set(key, mayStay)
+      this.#disconnected.set(key, mayStay)
     }
     this.#isDone = true
   }
@@ -122,6 +123,10 @@ export class ImpatientCaller extends Contender {
         'the node stopped before the cleanup',
         !replica || node.replica !== replica || replica.machine !== machine,
       )
+  }
+
+  #leftOf(keys: ReadonlyMap<string, () => boolean>): string | undefined {
+    return [...keys].find(([key, mayStay]) => this.#exists(key) && !mayStay())?.[0]
   }
 
   #exists(key: string): boolean {
