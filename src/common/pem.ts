@@ -11,6 +11,8 @@ const COMMENTED_BEGIN = /^[^\S\r\n]*(?:#|;|\/\/)[#;/ \t]*-----BEGIN /gm
 /** A block that starts a line or follows another block, and not one that a comment mentions. */
 const BLOCK = /-----BEGIN (?<=(?:^|-----)\s*-----BEGIN )([A-Z\d ]+)-----[^-]*-----END \1-----/gm
 
+const KEY_BEGIN = /-----BEGIN ([A-Z ]*PRIVATE KEY)-----\s*(Proc-Type:)?/
+
 /** Decodes a file as text. CA bundles contain comments in many encodings, which are harmless. */
 export function textOf(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes)).decode(bytes)
@@ -18,11 +20,12 @@ export function textOf(bytes: Uint8Array): string {
 
 /**
  * Returns the blocks with a label, such as `X509 CRL`, normalized to OpenSSL's format. Throws if there are none, or
- * if one is unterminated.
+ * if one is unterminated. Blocks that are commented out count only if there are no others.
  */
 export function blocksIn(pem: string, label: string): readonly string[] {
   const [begin, end] = [`-----BEGIN ${label}-----`, `-----END ${label}-----`]
-  const [, ...parts] = pem.replaceAll(COMMENTED_BEGIN, '').split(begin)
+  const active = pem.replaceAll(COMMENTED_BEGIN, '')
+  const [, ...parts] = (active.includes(begin) ? active : pem).split(begin)
   if (parts.length === 0) throw new Error(`it has no ${begin} line, so it is not in PEM format`)
   return parts.map((part, index) => {
     const [content = ''] = part.split('-----', 1)
@@ -71,11 +74,12 @@ export function normalizePem(pem: string): string {
  * password-protected.
  */
 export function privateKeyIn(pem: string): string {
-  const [, label = 'PRIVATE KEY', header] =
-    /-----BEGIN ([A-Z ]*PRIVATE KEY)-----\s*(Proc-Type:)?/.exec(pem.replaceAll(COMMENTED_BEGIN, '')) ?? []
+  const normalized = normalizePem(pem)
+  const text = KEY_BEGIN.test(normalized) ? normalized : pem
+  const [, label = 'PRIVATE KEY', header] = KEY_BEGIN.exec(text) ?? []
   if (label.startsWith('ENCRYPTED') || header !== undefined)
     throw new Error('the key has a password: remove it with `openssl pkey -in FILE -out NEW_FILE`')
-  const key = blocksIn(pem, label)[0]!
+  const key = blocksIn(text, label)[0]!
   return createPrivateKey(key).export({ type: 'pkcs8', format: 'pem' }).toString()
 }
 

@@ -31,7 +31,6 @@ describe('a PEM file', () => {
         assert.equal(String(firstCertificateIn(Buffer.from(pem))), current)
         assert.equal(normalizePem(pem), current)
       }
-      assert.throws(() => certificatesIn(commentOut(retired)), /no -----BEGIN CERTIFICATE----- line/)
       const key = newKey()
       assert.equal(privateKeyIn(commentOut(newKey()) + key), key)
     })
@@ -49,6 +48,24 @@ describe('a PEM file', () => {
       assert.equal(normalizePem(pem), both)
       assert.equal(certificatesIn(pem).join(''), both)
     }
+  })
+
+  it('keeps its only block despite a # before the first line', () => {
+    const key = newKey()
+    assert.equal(privateKeyIn(`#${key}`), key)
+    assert.deepEqual(certificatesIn(`#${current}`).map(String), [current])
+  })
+
+  it('yields its first whole key', () => {
+    const key = newKey()
+    for (const pem of [
+      `# Paste from -----BEGIN PRIVATE KEY----- on\n${key}`,
+      `${key}# Paste from -----BEGIN RSA PRIVATE KEY----- on\n`,
+      key + newKey().slice(0, 50),
+      key + newKey(),
+      `KEY="${key}"\n${current}`,
+    ])
+      assert.equal(privateKeyIn(pem), key, pem)
   })
 
   it('may mention the markers in a comment, if OpenSSL reads it', () => {
