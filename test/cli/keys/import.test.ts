@@ -102,7 +102,7 @@ describe('balsa import of records', () => {
   it('takes commented entries with nothing but keys and values for settings', async () => {
     for (const rest of [{}, { title: 'x' }]) {
       const rows = JSON.stringify({ entries: numbered(3), ...rest }, undefined, 2).split('\n')
-      for (let at = 1; at <= rows.length; at++)
+      for (let at = 1; at < rows.length; at++)
         for (const top of ['', '// menu\n']) {
           const text = top + rows.toSpliced(at, 0, '// note').join('\n')
           assert.equal((await run('a.jsonc', text, ['--prefix', ''])).keys['entries/1/key'], 'k2', text)
@@ -139,8 +139,26 @@ describe('balsa import of records', () => {
     }
   })
 
+  it('takes records with a comment at the end for records', async () => {
+    for (const content of [numbered(1)[0]!, { revision: 3, entries: numbered(1) }])
+      assert.deepEqual((await run('a.json', `${lines(content)}// end`, ['--prefix', ''])).keys, { k1: 'v' })
+  })
+
+  it('takes a commented object for settings if it has more fields than the export that it resembles', async () => {
+    for (const content of [
+      { key: 'id', value: 'secret', encoding: 'utf8', host: 'h' },
+      { key: 'id', flags: 0, host: 'h' },
+      { revision: 1, host: 'h', entries: [] },
+      { header: { cluster_id: 'eu' }, host: 'h' },
+      { entries: [{ key: 'a', value: '1', encoding: 'utf8' }], host: 'h' },
+    ]) {
+      const text = JSON.stringify(content).replace('{', '{ // note\n')
+      assert.equal((await run('a.jsonc', text, ['--prefix', ''])).keys.host, 'h', text)
+    }
+  })
+
   it('says how to import as records what it takes for settings', async () => {
-    const text = `${lines(...numbered(1))}// ${lines(...numbered(1))}`
+    const text = `// staging\n${lines(...numbered(1))}`
     assert.match((await run('a.json', text, ['--prefix', ''])).errors, /as settings.* pass --format balsa/)
     assert.deepEqual((await run('a.json', text, ['--format', 'balsa'])).keys, { k1: 'v' })
     assert.doesNotMatch((await run('a.json', '{"a": 1}', ['--prefix', ''])).errors, /as settings/)

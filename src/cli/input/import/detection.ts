@@ -2,7 +2,7 @@
 import { basename } from 'node:path'
 import stripJsonComments from 'strip-json-comments'
 import { JsonSplitter } from '../../../common/json.ts'
-import { isEnvelope, isMarkedAsRecord, isPlainJson, looksLikeRecord } from './records.ts'
+import { hasForeignField, isEnvelope, isMarkedAsRecord, isPlainJson, looksLikeRecord } from './records.ts'
 
 export type SettingsFormat = 'json' | 'yaml' | 'env' | 'properties'
 
@@ -30,8 +30,8 @@ export async function detectFormat(
   if (first === undefined) return hasLabel && !isArray ? format : undefined
   // An array is more likely a list of malformed records than settings.
   if (!looksLikeRecord(first)) return format === 'json' && isArray && !hasLabel ? undefined : format
-  if (isArray || isMarkedAsRecord(first) || !(await areSettings(parts, hasLabel))) return undefined
-  warn(`reading ${path} as settings. If each "key" and "value" is a record, pass --format balsa`)
+  if (isArray || !(await areSettings(parts, hasLabel))) return undefined
+  warn(`reading ${path} as settings. If it has records, pass --format balsa, consul or etcd`)
   return format
 }
 
@@ -44,19 +44,28 @@ export function formatOfName(path: string): SettingsFormat | undefined {
 }
 
 /**
- * Settings may well be named "key" and "value", alone or in a list named "entries". They are a single object, and differ from
- * records in being written by hand, or in having other fields beside the list.
+ * Settings may have fields that are named like those of a record, alone or in a list named "entries". They are a single object,
+ * and are told apart by comments and trailing commas within it, and by their other fields.
  */
 async function areSettings(parts: Parts, hasLabel: boolean): Promise<boolean> {
   const [first, second = ''] = [(await parts.at(0))!, await parts.at(1)]
-  const isList = !parts.text.startsWith(first)
+  const start = parts.text.slice(0, parts.text.indexOf(first))
+  const isList = start !== ''
   if (!isList && looksLikeRecord(second)) return false
-  if (hasLabel && !looksLikeRecord(second)) return true
-  const last = await parts.last()
+  const startsHandwritten = hasInnerComment(start + first) || !isPlainJson(first)
+  if (isMarkedAsRecord(first))
+    return startsHandwritten && [first, (await parts.last()) ?? ''].some(hasForeignField)
+  if (startsHandwritten || (hasLabel && !looksLikeRecord(second))) return true
+  const last = isList ? await parts.last() : undefined
   if (last === undefined) return false
-  const { text } = parts
-  const isHandwritten = stripJsonComments(text) !== text || !isPlainJson(first) || !isPlainJson(second)
-  return isHandwritten || (isList && !looksLikeRecord(last))
+  return (
+    hasInnerComment(parts.text) || !isPlainJson(second) || (hasForeignField(last) && !looksLikeRecord(last))
+  )
+}
+
+/** Comments at the end do not count. */
+function hasInnerComment(text: string): boolean {
+  return !text.startsWith(stripJsonComments(text).trimEnd())
 }
 
 /** The JSON objects at the start of a file, which is read only as far as needed. */

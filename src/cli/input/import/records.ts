@@ -142,6 +142,13 @@ export function isMarkedAsRecord(text: string): boolean {
   )
 }
 
+/** Whether an object has a field that no record and no envelope has. */
+export function hasForeignField(text: string): boolean {
+  const fields = tryParse(text)
+  const known = 'key' in fields ? Object.values(KNOWN_FIELDS).flat() : ENVELOPE_FIELDS
+  return !isUndoLine(fields) && Object.keys(fields).some((name) => !known.includes(name))
+}
+
 /** Importing a line of `balsa changes --json` would repeat the change that its user probably wants to undo. */
 function isListedChange(fields: Fields): boolean {
   return ['type', 'encoding', 'revision', 'time', 'previous'].every((name) => name in fields)
