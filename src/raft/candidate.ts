@@ -65,6 +65,11 @@ export class Candidate implements RoleBehavior {
       case 'heartbeat':
       case 'timeoutNow':
         return 'follower' // another node is the leader of this term
+      case 'preVote':
+        // This node has granted the request. Two nodes that became candidates with each other's pre-votes would split the
+        // vote, so only the one with the smaller id counts the other's.
+        if (message.from < this.#state.id) this.#preVotes.set(message.from, false)
+        return
       case 'preVoteReply': {
         // A granted pre-vote carries the requested term. If that is not the next term, the reply is from an earlier
         // round.

@@ -187,9 +187,7 @@ describe('election timeouts (§3.4)', () => {
       for (let seed = 1; seed <= rounds; seed++) {
         const cluster = new Cluster({ size: 5, raft: { seed } })
         if (as === 'candidates') {
-          for (const id of cluster.ids) cluster.timeout(id)
-          cluster.run({ type: 'preVote' })
-          cluster.deliver({ type: 'preVoteReply' })
+          cluster.splitVote()
           for (const id of cluster.ids) assert.equal(cluster.server(id).view.role, 'candidate')
         }
         cluster.take()
@@ -218,6 +216,38 @@ describe('election timeouts (§3.4)', () => {
 })
 
 describe('elections in a cluster (§3.4)', () => {
+  for (const down of ['n1', 'n2', 'n3'])
+    it(`the two servers beside ${down} do not split the vote if they time out together`, () => {
+      const cluster = new Cluster()
+      cluster.crash(down)
+      const [first, second] = cluster.ids.filter((id) => id !== down)
+      for (const id of [second!, first!]) cluster.timeout(id)
+      cluster.run()
+      assert.deepEqual(
+        cluster.leaders.map(({ id, view }) => [id, view.term]),
+        [[first, 1]],
+      )
+    })
+
+  it('a server does not give way to one whose log is shorter', () => {
+    const cluster = new Cluster({ found: { n1: { log: [1] }, n2: { log: [1, 1] } } })
+    cluster.crash('n3')
+    for (const id of ['n1', 'n2']) cluster.timeout(id)
+    cluster.run()
+    assert.equal(cluster.leaders[0]?.id, 'n2')
+  })
+
+  it('a server that has given way to one that cannot win is elected later', () => {
+    const cluster = new Cluster({ size: 5 })
+    for (const id of ['n4', 'n5']) cluster.crash(id)
+    cluster.cut('n1', 'n3')
+    for (const id of ['n1', 'n2']) cluster.timeout(id)
+    cluster.run()
+    assert.equal(cluster.leaders.length, 0)
+    cluster.pass(40)
+    assert.equal(cluster.leaders[0]?.id, 'n2')
+  })
+
   it('a split vote is followed by another election', () => {
     const cluster = new Cluster({ size: 4 })
     for (const id of ['n1', 'n2']) cluster.timeout(id)

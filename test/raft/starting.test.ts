@@ -59,7 +59,17 @@ describe('a starting cluster', () => {
     )
   })
 
-  it('does not wait for an election timeout if the first vote splits because all nodes connect simultaneously', () => {
+  it('does not wait for an election timeout if the first vote splits', () => {
+    const cluster = new Cluster({ size: 3, raft })
+    cluster.splitVote()
+    cluster.pass(30)
+    assert.deepEqual(
+      cluster.leaders.map(({ id, view }) => [id, view.term]),
+      [['n1', 2]],
+    )
+  })
+
+  it('does not wait for an election timeout if all nodes connect simultaneously', () => {
     const cluster = new Cluster({ size: 3, raft })
     for (const id of cluster.ids) cluster.isolate(id)
     cluster.pass(60)
@@ -67,7 +77,7 @@ describe('a starting cluster', () => {
     cluster.pass(30)
     assert.deepEqual(
       cluster.leaders.map(({ id, view }) => [id, view.term]),
-      [['n1', 2]],
+      [['n1', 1]],
     )
   })
 

@@ -255,6 +255,17 @@ export class Cluster {
     }
   }
 
+  /** Makes all servers candidates of one term. Each gets its pre-votes from servers that get none from it. */
+  splitVote(): void {
+    const { ids } = this
+    for (const id of ids) this.timeout(id)
+    for (const [at, from] of ids.entries())
+      for (let step = 1; step < ids.length / 2; step++)
+        this.deliver({ type: 'preVote', from, to: ids[(at + step) % ids.length]! })
+    this.take({ type: 'preVote' })
+    this.deliver({ type: 'preVoteReply' })
+  }
+
   /** Proposes a command and delivers its messages, followed by a heartbeat, so that all servers apply it. */
   write(id: NodeId, text: string): void {
     this.server(id).propose(command(text))
