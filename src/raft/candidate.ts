@@ -18,6 +18,7 @@ export class Candidate implements RoleBehavior {
   readonly #state: RaftState
   readonly #isTransfer: boolean
   readonly #preVotes = new Map<NodeId, boolean>()
+  readonly #mayGiveWay: boolean
   #electionTimeout: number
   #ticks = 0
   /** The id of the write containing this node's vote for itself; 0 until it votes. */
@@ -28,6 +29,7 @@ export class Candidate implements RoleBehavior {
     this.#state = state
     this.#isTransfer = role === 'successor'
     this.role = role === 'preCandidate' ? role : 'candidate'
+    this.#mayGiveWay = role === 'preCandidate' && state.gaveWayInTerm !== state.currentTerm
     this.#electionTimeout = state.randomElectionTimeout()
   }
 
@@ -66,9 +68,7 @@ export class Candidate implements RoleBehavior {
       case 'timeoutNow':
         return 'follower' // another node is the leader of this term
       case 'preVote':
-        // This node has granted the request. Two nodes that became candidates with each other's pre-votes would split the
-        // vote, so only the one with the smaller id counts the other's.
-        if (message.from < this.#state.id) this.#preVotes.set(message.from, false)
+        this.#giveWayTo(message.from)
         return
       case 'preVoteReply': {
         // A granted pre-vote carries the requested term. If that is not the next term, the reply is from an earlier
@@ -118,6 +118,17 @@ export class Candidate implements RoleBehavior {
         this.#state.output.send({ ...request, type: 'preVote', to, term: currentTerm + 1 })
       else this.#state.output.sendAfterWrite({ ...request, type: 'vote', to, term: currentTerm })
     }
+  }
+
+  /**
+   * Called when this node has granted a pre-vote. Two nodes that became candidates with each other's pre-votes would split
+   * the vote, so the one with the larger id does without the other's. It does so in only one round per term, because the
+   * other node may be unable to win.
+   */
+  #giveWayTo(rival: NodeId): void {
+    if (!this.#mayGiveWay || rival > this.#state.id) return
+    this.#preVotes.set(rival, false)
+    this.#state.gaveWayInTerm = this.#state.currentTerm
   }
 
   /**

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Cluster } from './support/cluster.ts'
 import { Lone } from './support/lone.ts'
-import { append, heartbeat, preVoteReply, vote, voteReply } from './support/messages.ts'
+import { append, heartbeat, preVote, preVoteReply, vote, voteReply } from './support/messages.ts'
 
 describe('rules for candidates (Figure 3.1, §3.4)', () => {
   it('on conversion: increments currentTerm, votes for itself, requests votes from all other servers', () => {
@@ -229,6 +229,18 @@ describe('elections in a cluster (§3.4)', () => {
       )
     })
 
+  it('a server gives way again in a later term', () => {
+    const cluster = new Cluster()
+    cluster.crash('n3')
+    for (const term of [1, 2]) {
+      for (const id of ['n1', 'n2']) cluster.timeout(id)
+      cluster.run()
+      assert.deepEqual([cluster.leaders[0]?.id, cluster.leaders[0]?.view.term], ['n1', term])
+      cluster.crash('n1')
+      cluster.restart('n1')
+    }
+  })
+
   it('a server does not give way to one whose log is shorter', () => {
     const cluster = new Cluster({ found: { n1: { log: [1] }, n2: { log: [1, 1] } } })
     cluster.crash('n3')
@@ -237,15 +249,15 @@ describe('elections in a cluster (§3.4)', () => {
     assert.equal(cluster.leaders[0]?.id, 'n2')
   })
 
-  it('a server that has given way to one that cannot win is elected later', () => {
-    const cluster = new Cluster({ size: 5 })
-    for (const id of ['n4', 'n5']) cluster.crash(id)
-    cluster.cut('n1', 'n3')
-    for (const id of ['n1', 'n2']) cluster.timeout(id)
-    cluster.run()
-    assert.equal(cluster.leaders.length, 0)
-    cluster.pass(40)
-    assert.equal(cluster.leaders[0]?.id, 'n2')
+  it('a server gives way only once to one that keeps campaigning without winning', () => {
+    const lone = new Lone({ voters: ['n2', 'n1', 'n3'] })
+    const roles = [1, 2].map(() => {
+      // Within a round, it does not ask n1 again.
+      while (!lone.timeout().some(({ to }) => to === 'n1'));
+      lone.receive(preVote({ from: 'n1', to: 'n2' }), preVoteReply({ from: 'n1', to: 'n2' }))
+      return lone.view.role
+    })
+    assert.deepEqual(roles, ['preCandidate', 'candidate'])
   })
 
   it('a split vote is followed by another election', () => {
