@@ -63,11 +63,17 @@ function addUnprovenFounders(world: World): void {
     for (const id of configuration.learners) if (founders.includes(id)) world.lostDisks.add(world.node(id))
 }
 
+/** True if no other founder's disk shows that the cluster exists. The first founder may have been down at the first election. */
+function isLastWitness({ id }: SimulatedNode, { plan, invariants }: World): boolean {
+  const witnesses = plan.selfRepair!.founders.filter((each) => invariants.shadows.get(each)!.durableTerm > 0)
+  return invariants.leaders.size > 0 && witnesses.length === 1 && witnesses[0] === id
+}
+
 /** Picks a node whose disk may be lost and stops it, or returns undefined if that is not allowed now. */
 function takeVictim(world: World, rng: Rng): SimulatedNode | undefined {
   const { founders, isReckless, keepsBootstrap, voters } = world.plan.selfRepair!
   const node = world.node(world.leaderOrAny(rng))
-  if (keepsBootstrap && node.id === founders[0]) return undefined
+  if (keepsBootstrap && (node.id === founders[0] || isLastWitness(node, world))) return undefined
   for (const each of world.lostDisks) if (isRepaired(each, world)) world.lostDisks.delete(each)
   addUnprovenFounders(world)
   const margin = voters === world.voterIds.length && founders.length === voters ? (voters - 1) >> 1 : 1
