@@ -242,7 +242,8 @@ export const CHECKS = {
     excuses: {
       'a compaction overtook a failed target': 'backup-reference.md#the-archive-and-compaction',
       'too many events were waiting': 'backup-reference.md#the-archive-and-compaction',
-      'events are kept only in journals': 'Below feature level 7, a crash or a snapshot can lose them.',
+      'events are kept only in journals':
+        'Below feature level 7, and until the archive has caught up after that, a crash or a snapshot can lose them.',
       'a standby copied its source again': 'It never had the revisions in between.',
       'a segment is damaged': 'backup-reference.md#archive-failures',
       'a first base arrived late': "The leader's successor had to archive nothing before its own.",

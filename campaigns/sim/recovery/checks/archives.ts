@@ -112,7 +112,8 @@ export class ArchiveChecks {
     if (after.featureLevel < Level.Identity && revision > dir.unnumberedUpTo) {
       dir.unnumberedUpTo = revision
       this.#allowGap(dir, 'events are kept only in journals', { first: 0, last: revision })
-    }
+    } else if (after.archiveAndStandby.events.hasOlder && revision > before.state.revision)
+      this.#allowGap(dir, 'events are kept only in journals', { first: revision - 1, last: revision })
     const waitingEvents = after.archiveAndStandby.events.count - before.archiveAndStandby.events.trimmed
     if (waitingEvents > plan.limits.maxUnarchivedEvents)
       this.#dropped(dir, 'too many events were waiting', revision)
