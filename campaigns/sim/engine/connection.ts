@@ -248,7 +248,7 @@ export class End implements IncomingStream {
     this.#stoppedReading = true
     if (this.#connection.isClosed) return
     this.#closed = true
-    this.#severed = this.#connection.network.rng.chance(0.5)
+    if (this.#connection.network.rng.chance(0.5)) this.#severed = true
     this.#closeAfterPending()
   }
 
@@ -277,7 +277,10 @@ export class End implements IncomingStream {
   /** @internal Stops this end from sending. Frames in flight are dropped unless `keep` is set. */
   sever(keep: boolean): void {
     this.#closed = true
-    this.#severed ||= !keep
+    // Only Raft's own stream may lose a frame and still deliver later ones.
+    const leavesHole =
+      this.#connection.path !== connectMethod.path && this.#held.some(({ isFrame }) => isFrame)
+    this.#severed ||= !keep || leavesHole
     this.#held = []
   }
 
