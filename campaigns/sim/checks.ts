@@ -47,7 +47,11 @@ export const CHECKS = {
     excuses: { 'no session is over the budget': 'A guard may refuse the writes that would fill one.' },
   },
   'releasing budgets': { mode: 'swarm' },
-  'clearing conditions': { mode: 'swarm', needs: ['room', 'standby'] },
+  'clearing conditions': {
+    mode: 'swarm',
+    needs: ['room', 'standby'],
+    excuses: { 'the archive awaits its next check': 'backup-reference.md#archive-failures' },
+  },
   'feature level': { mode: 'swarm' },
   convergence: { mode: 'swarm' },
   linearizability: { mode: 'swarm' },

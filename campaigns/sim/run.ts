@@ -28,6 +28,7 @@ import { ServiceCaller } from './swarm/service-caller.ts'
 import { skewWallClocks, writeWithoutRecentStamp } from './swarm/wall-clocks.ts'
 import { type Check, needsOf } from './checks.ts'
 import { Deadline } from './deadline.ts'
+import { NOT_RESPONDING } from './recovery/target.ts'
 import { type Coverage, coverageOf } from './coverage.ts'
 import { DEADLINE_SLACK_MS } from './workload/client.ts'
 import { CLIENT_STALL_TIMEOUT_MS } from './engine/network.ts'
@@ -104,6 +105,9 @@ const IDLE_SESSIONS_MS = 10_000
 /** The time allowed for conditions to clear, and for archives and standbys to catch up, in milliseconds. */
 const CONDITIONS_MS = 30_000
 
+/** By the manual, the leader checks its archive at least this often, in milliseconds. */
+const ARCHIVE_CHECK_MS = 60_000
+
 /** By the manual, a node that has fallen behind twice stays stale until it has kept up for this many milliseconds. */
 const KEEP_UP_MS = 15_000
 
@@ -123,6 +127,7 @@ export function run(plan: Plan, write?: (line: TraceLine) => void, observer?: Ob
 
 class Run {
   readonly #world: World
+  #healedAt = 0
 
   constructor(world: World) {
     this.#world = world
@@ -238,6 +243,7 @@ class Run {
   #heal(): void {
     const { nodes, clients, swarm, takers } = this.#world
     this.#world.endFaults()
+    this.#healedAt = this.#world.events.now
     for (const node of [...nodes, ...(swarm?.sites?.standby?.nodes ?? [])]) node.heal()
     for (const client of [...clients, ...takers]) client.heal()
     runMicrotasks()
@@ -537,7 +543,21 @@ class Run {
     const { swarm } = this.#world
     if (swarm === undefined) return
     swarm.operator.freesAllDisks = true
+    this.#awaitArchiveCheck()
     this.#poll('clearing conditions', CONDITIONS_MS, () => swarm.operator.problem ?? swarm.sites?.lag())
+  }
+
+  /** The error of an outage may stay until the next check, even if the changes are being written again. */
+  #awaitArchiveCheck(): void {
+    const world = this.#world
+    const end = this.#healedAt + ARCHIVE_CHECK_MS / (1 - world.plan.clockDrift)
+    const reportsOutage = (): boolean =>
+      world.nodes.some(({ conditions }) => conditions.some(({ message }) => message.includes(NOT_RESPONDING)))
+    while (
+      world.breach === undefined &&
+      world.excuse('the archive awaits its next check', world.events.now < end && reportsOutage())
+    )
+      this.#until(world.events.now + 4 * RETRY_MS)
   }
 
   /** Every node has the times of all revisions since the upgrade. */

@@ -16,6 +16,7 @@ import type { RecoveryView } from './views.ts'
 
 /** The archive location of all clusters. No real connection is made to it. */
 export const LOCATION = 's3://simulated/archive'
+export const NOT_RESPONDING = `${LOCATION} is not responding`
 
 /** Damage spares the first bytes of an object, where it would look like a newer format. */
 const FORMAT_BYTES = 20
@@ -153,7 +154,7 @@ export class Target {
       if (!process.alive) return
       events.after(delay(), () => {
         if (has('away') || has('slow') || has('loses-acks')) this.failures++
-        let respond = (): void => reject(new UnavailableError(`${LOCATION} is not responding`))
+        let respond = (): void => reject(new UnavailableError(NOT_RESPONDING))
         if (!has('away')) {
           const result = work()
           trace.note(process.name, () => what)
