@@ -13,7 +13,9 @@ export class Balancers implements Entrances {
   readonly #advertised = new Map<string, number>()
   /** The links from all balancers to each node. */
   readonly #links = new Map<NodeProcess, Forwarder>()
-  readonly #balancers = new Map<Via, Balancer>()
+  readonly #shared = new Map<Via, Balancer>()
+  /** The shared balancers, and those of single clients. */
+  readonly #balancers: Balancer[] = []
 
   static async create(nodes: readonly NodeProcess[], names: readonly Via[]): Promise<Balancers> {
     const created = new Balancers()
@@ -27,8 +29,9 @@ export class Balancers implements Entrances {
     for (const name of names) {
       const dir = join(dirname(nodes[0]!.dataDir), name)
       const starting = name === 'tcp' ? Forwarder.start(targets) : PlaintextProxy.start(name, targets, dir)
-      created.#balancers.set(name, await starting)
+      created.#shared.set(name, await starting)
     }
+    created.#balancers.push(...created.#shared.values())
     return created
   }
 
@@ -37,7 +40,17 @@ export class Balancers implements Entrances {
   }
 
   endpointsOf(_nodes: readonly NodeProcess[], via: Via): string[] {
-    return [this.#balancers.get(via)!.address]
+    return [this.#shared.get(via)!.address]
+  }
+
+  /**
+   * Starts a TCP balancer for one client, and returns its address. At the shared one, the connections of other clients
+   * make the choice of a node random, so any number of attempts can reach the impaired node.
+   */
+  async addRoundRobin(): Promise<string> {
+    const balancer = await Forwarder.start([...this.#links.values()].map(({ address }) => address))
+    this.#balancers.push(balancer)
+    return balancer.address
   }
 
   async steerTo(node: NodeProcess): Promise<void> {
@@ -72,12 +85,12 @@ export class Balancers implements Entrances {
       await sleep(ms)
       await balancer.open()
     }
-    await Promise.all([...this.#balancers.values()].map(restart))
+    await Promise.all(this.#balancers.map(restart))
   }
 
-  /** Unlike the proxies, the TCP balancer does not skip a link that is closed. */
+  /** Unlike the proxies, a TCP balancer does not skip a link that is closed. */
   #limitTcpTo(links: readonly Forwarder[]): void {
-    const balancer = this.#balancers.get('tcp')
-    if (balancer instanceof Forwarder) balancer.targets = links.map(({ address }) => address)
+    for (const balancer of this.#balancers)
+      if (balancer instanceof Forwarder) balancer.targets = links.map(({ address }) => address)
   }
 }

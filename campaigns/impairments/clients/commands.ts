@@ -20,6 +20,8 @@ const COMMAND_PAUSE_MS = 1000
 /** A slow command opens further connections, so many at a time keep a busy machine from recovering. */
 const COMMAND_LANES = 3
 
+type Endpoints = readonly string[]
+
 export async function startCommands(scene: Scene, via: Via, probes: Probes): Promise<void> {
   const dir = dirname(scene.victim.dataDir)
   await scene.control.put('seed/key', 'value')
@@ -30,24 +32,30 @@ export async function startCommands(scene: Scene, via: Via, probes: Probes): Pro
     healthy: scene.healthy[0]!.id,
     victim: scene.victim.id,
   }
-  const runSequence = async (lines: readonly string[], pauseMs: number): Promise<void> => {
+  const runSequence = async (
+    endpoints: Endpoints,
+    lines: readonly string[],
+    pauseMs: number,
+  ): Promise<void> => {
     for (const line of lines) {
       if (via !== 'direct' && DIRECT_ONLY.includes(line)) continue
       const args = line
         .split(' ')
         .map((word) => word.replace(/\{(\w+)\}/, (_, name: string) => values[name]!))
       await Promise.all([
-        probes.add(line).time(() => balsa(scene, via, args, EXIT_CODES[line])),
+        probes.add(line).time(() => balsa(endpoints, args, EXIT_CODES[line])),
         sleep(pauseMs),
       ])
     }
   }
   const remaining = SEQUENCES.values()
-  for (let lane = 0; lane < COMMAND_LANES; lane++)
+  for (let lane = 0; lane < COMMAND_LANES; lane++) {
+    const endpoints = await endpointsOfLane(scene, via)
     probes.stagger(async () => {
-      for (const lines of remaining) await runSequence(lines, COMMAND_PAUSE_MS)
+      for (const lines of remaining) await runSequence(endpoints, lines, COMMAND_PAUSE_MS)
     })
-  probes.schedule('reconfiguring', () => runSequence(LAST_SEQUENCE, 0))
+    if (lane === 0) probes.schedule('reconfiguring', () => runSequence(endpoints, LAST_SEQUENCE, 0))
+  }
 
   const { stdout } = keepRunning(scene, via, probes, ['watch', 'tick'])
   await stdout.waitFor(/\d{13}/)
@@ -78,7 +86,7 @@ export async function startCommands(scene: Scene, via: Via, probes: Probes): Pro
 /** `balsa status` must come to name the node and the cause, and in the end must find the others serving. */
 export function startStatus(scene: Scene, via: Via, probes: Probes, cause: RegExp | 'none'): void {
   const check = async (): Promise<ClusterStatus> => {
-    const status = JSON.parse(await balsa(scene, via, ['status', '--json'])) as ClusterStatus
+    const status = JSON.parse(await balsa(scene.endpoints(via), ['status', '--json'])) as ClusterStatus
     const problems = problemsOf(status)
     if (cause === 'none') {
       assert.equal(status.nodes.find(({ id }) => id === scene.victim.id)?.health, 'serving')
@@ -101,9 +109,14 @@ export function startStatus(scene: Scene, via: Via, probes: Probes, cause: RegEx
   })
 }
 
-function terminalOf(scene: Scene, via: Via): FakeWorld {
+/** A command has a limited number of attempts, so each lane gets a round robin of its own. */
+async function endpointsOfLane(scene: Scene, via: Via): Promise<Endpoints> {
+  return via === 'tcp' ? [await scene.balancers.addRoundRobin()] : scene.endpoints(via)
+}
+
+function terminalOf(endpoints: Endpoints): FakeWorld {
   return fakeWorld({
-    env: { BALSA_ENDPOINTS: scene.endpoints(via).join() },
+    env: { BALSA_ENDPOINTS: endpoints.join() },
     // Only the shell reads it.
     stdin: 'get tick\n',
     connect: async (options) => new BalsaClient(options),
@@ -111,8 +124,8 @@ function terminalOf(scene: Scene, via: Via): FakeWorld {
   })
 }
 
-async function balsa(scene: Scene, via: Via, args: readonly string[], expectedCode = 0): Promise<string> {
-  const terminal = terminalOf(scene, via)
+async function balsa(endpoints: Endpoints, args: readonly string[], expectedCode = 0): Promise<string> {
+  const terminal = terminalOf(endpoints)
   const code = await terminal.run(...args)
   if (code !== expectedCode)
     throw new Error(`exited with ${code}: ${terminal.stderr.text || terminal.stdout.text.slice(-300)}`)
@@ -121,7 +134,7 @@ async function balsa(scene: Scene, via: Via, args: readonly string[], expectedCo
 
 /** Starts a command that must not exit. */
 function keepRunning(scene: Scene, via: Via, probes: Probes, args: readonly string[]): FakeWorld {
-  const terminal = terminalOf(scene, via)
+  const terminal = terminalOf(scene.endpoints(via))
   const probe = probes.add(args.slice(0, 2).join(' '))
   void terminal.run(...args).then((code) => probe.fail(`exited with ${code}: ${terminal.stderr.text}`))
   return terminal
