@@ -29,6 +29,24 @@ export const ELECTIONS: readonly Mutant[] = [
     caughtBy: tests('raft/elections'),
   },
   {
+    name: 'pre-candidates-split-the-vote',
+    mistake: "Two nodes become candidates with each other's pre-votes",
+    edits: [{ file: 'src/raft/candidate.ts', find: `    this.#preVotes.set(rival, false)\n`, replace: `` }],
+    caughtBy: tests('raft/elections'),
+  },
+  {
+    name: 'pre-candidate-always-gives-way',
+    mistake: 'A pre-candidate gives way in every round, even to a node that cannot win',
+    edits: [
+      {
+        file: 'src/raft/candidate.ts',
+        find: `    this.#state.gaveWayInTerm = this.#state.currentTerm\n`,
+        replace: ``,
+      },
+    ],
+    caughtBy: tests('raft/elections'),
+  },
+  {
     name: 'even-majority-too-small',
     mistake: 'Half of an even number of voters counts as a majority (§3.2)',
     edits: [
