@@ -130,6 +130,21 @@ describe('callCluster', () => {
     assert.deepEqual([outcome.value, sent.length], ['leaderless', 2])
   })
 
+  for (const [silentPicks, result] of [
+    [7, 'done'],
+    [8, undefined],
+  ] as const)
+    it(`sends a read eight times at a load balancer that picks ${silentPicks} silent nodes in a row`, async () => {
+      const clock = new ManualClock()
+      let [probes, requests] = [0, 0]
+      const identify = async () => ({ ...hello, nodeId: `n${++probes}` })
+      const send = async (): Promise<string> => (++requests <= silentPicks ? new Promise(() => {}) : 'done')
+      const call = { endpoints: ['front'], timeoutMs: 5000, isWrite: false, send }
+      const outcome = new Outcome(callCluster({ clock, identify }, call))
+      await clock.advance(4900)
+      assert.deepEqual([outcome.value, requests], [result, 8])
+    })
+
   it('races an accepted read once its endpoint has shown two nodes', async () => {
     const clock = new ManualClock()
     let [probes, requests] = [0, 0]
