@@ -105,8 +105,8 @@ const IDLE_SESSIONS_MS = 10_000
 /** The time allowed for conditions to clear, and for archives and standbys to catch up, in milliseconds. */
 const CONDITIONS_MS = 30_000
 
-/** By the manual, the leader checks its archive at least this often, in milliseconds. */
-const ARCHIVE_CHECK_MS = 60_000
+/** By the manual, the leader checks its archive every minute. This adds the time for the check itself, in milliseconds. */
+const ARCHIVE_CHECK_MS = 65_000
 
 /** By the manual, a node that has fallen behind twice stays stale until it has kept up for this many milliseconds. */
 const KEEP_UP_MS = 15_000
@@ -540,24 +540,24 @@ class Run {
 
   /** After the remaining remedies, the archive and the standby reach the present, and every condition clears. */
   #expectRecovery(): void {
-    const { swarm } = this.#world
+    const world = this.#world
+    const { swarm } = world
     if (swarm === undefined) return
     swarm.operator.freesAllDisks = true
-    this.#awaitArchiveCheck()
-    this.#poll('clearing conditions', CONDITIONS_MS, () => swarm.operator.problem ?? swarm.sites?.lag())
-  }
-
-  /** The error of an outage may stay until the next check, even if the changes are being written again. */
-  #awaitArchiveCheck(): void {
-    const world = this.#world
-    const end = this.#healedAt + ARCHIVE_CHECK_MS / (1 - world.plan.clockDrift)
-    const reportsOutage = (): boolean =>
-      world.nodes.some(({ conditions }) => conditions.some(({ message }) => message.includes(NOT_RESPONDING)))
-    while (
-      world.breach === undefined &&
-      world.excuse('the archive awaits its next check', world.events.now < end && reportsOutage())
+    const dueAt = world.events.now + CONDITIONS_MS
+    const { operator, sites } = swarm
+    this.#poll(
+      'clearing conditions',
+      CONDITIONS_MS,
+      () => operator.findProblem(NOT_RESPONDING) ?? sites?.lag(),
     )
-      this.#until(world.events.now + 4 * RETRY_MS)
+
+    // The error of an outage may stay until the next check, although the archive has caught up.
+    if (world.breach !== undefined || operator.findProblem() === undefined) return
+    const checkedAt = this.#healedAt + ARCHIVE_CHECK_MS / (1 - world.plan.clockDrift)
+    const limitMs = Math.max(dueAt, checkedAt) - world.events.now
+    this.#poll('clearing conditions', limitMs, () => operator.findProblem())
+    world.excuse('the archive awaits its next check', world.events.now > dueAt)
   }
 
   /** Every node has the times of all revisions since the upgrade. */

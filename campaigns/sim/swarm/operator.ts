@@ -55,14 +55,15 @@ export class SwarmOperator {
     this.#work().catch((error: unknown) => this.#world.threw(error))
   }
 
-  /** Describes a condition that some node still has. */
-  get problem(): string | undefined {
+  /** Describes a condition that some node still has, other than one whose message contains `ignored`. */
+  findProblem(ignored?: string): string | undefined {
     for (const { id, up, conditions, memoryBytes, replica } of [
       ...this.#world.nodes,
       ...this.#standbyNodes,
     ]) {
       if (!up) return `${id} is down`
-      if (conditions.length > 0) return `${id}: ${conditions[0]!.message}`
+      const condition = conditions.find(({ message }) => ignored === undefined || !message.includes(ignored))
+      if (condition !== undefined) return `${id}: ${condition.message}`
       if (replica!.machine.indexUsage.totalBytes > indexBudgetsFor(memoryBytes).totalBytes)
         return `${id} keeps running, although it is too small for the keys`
     }

@@ -261,6 +261,8 @@ export class ArchiveChecks {
     if (mismatch !== undefined) return `at the end of the archive, ${mismatch}`
     const stale = this.#world.plan.encrypts ? await this.#keyLag(step, timeline, state) : undefined
     if (stale !== undefined) return stale
+    // This flag excuses gaps, so it must not outlast the upgrade.
+    if (step.archiveAndStandby.events.hasOlder) return 'the events from before the upgrade are not confirmed'
     this.#countComplete(dir, gaps)
     return undefined
   }
