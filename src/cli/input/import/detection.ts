@@ -83,7 +83,7 @@ class Parts {
     this.#split(head[0]!)
   }
 
-  /** What has been read. */
+  /** The start of the file, as far as it has been read. */
   get text(): string {
     return this.#head.join('')
   }
