@@ -170,4 +170,16 @@ export const RECOVERY: readonly Mutant[] = [
     ],
     caughtBy: tests('backup/archive/failed-uploads'),
   },
+  {
+    name: 'late-first-base-hides-events',
+    mistake: "A new leader skips the events that its predecessor's late first base lacks",
+    edits: [
+      {
+        file: 'src/backup/archive/writer/archiver.ts',
+        find: `this.#skipToPresent(lastEventBeforeRevision(this.#deps.replica.machine))`,
+        replace: `this.#skipToPresent()`,
+      },
+    ],
+    caughtBy: tests('backup/archive/failed-uploads'),
+  },
 ]

@@ -26,6 +26,8 @@ const LEASE = 7n
 class Target {
   /** The number of listings that do not show the next upload, which fails. Undefined: uploads succeed. */
   delay: number | undefined
+  /** Replaces a listing, as if it had been made before the uploads so far. */
+  isNextListingEmpty = false
   readonly store: ObjectStore
   readonly #inner = archiveIn().store
   #late: { name: string; chunks: Uint8Array[]; listings: number } | undefined
@@ -41,6 +43,10 @@ class Target {
         throw new Error('the upload timed out')
       },
       list: async (folder) => {
+        if (this.isNextListingEmpty) {
+          this.isNextListingEmpty = false
+          return []
+        }
         if (this.#late?.listings === 0) await this.#inner.put(this.#late.name, this.#late.chunks)
         if (this.#late !== undefined) this.#late.listings--
         return this.#inner.list(folder)
@@ -63,21 +69,18 @@ async function start() {
   await finish(replica.store.changeArchiveOrStandby({ type: 'setArchive', archive: SETTINGS }))
 
   const target = new Target()
-  const controller = new AbortController()
   const journalDeps = { now: Date.now, isLeaderIn: () => true, replayEnd: 0, save() {} }
-  const archiver = new runtime.Archiver(
-    SETTINGS,
-    new Journal(replica.machine, journalDeps),
-    controller.signal,
-    {
+  const startArchiver = (signal: AbortSignal) =>
+    new runtime.Archiver(SETTINGS, new Journal(replica.machine, journalDeps), signal, {
       ...runtime,
       openStore: async () => target.store,
       author: { clusterId: new Uint8Array(16), clusterName: 'test', nodeId: 'n1', version: '1.2.3' },
       logger: pino({ level: 'silent' }),
       clock,
       replica,
-    },
-  )
+    })
+  let controller = new AbortController()
+  let archiver = startArchiver(controller.signal)
   async function catchUp(): Promise<void> {
     await finish(archiver.writeNow())
     await settled('the archive', () => archiver.progress.behindMs === 0 && archiver.progress.baseAtMs > 0)
@@ -101,6 +104,14 @@ async function start() {
       target.delay = delay
       await finish(archiver.writeNow())
       assert.equal(archiver.progress.error, 'the upload timed out')
+    },
+    /** Starts another archiver, whose first listing misses what this one has written. */
+    async changeLeaderDuringUploads(): Promise<void> {
+      controller.abort()
+      controller = new AbortController()
+      target.isNextListingEmpty = true
+      archiver = startArchiver(controller.signal)
+      await catchUp()
     },
     timeline: () => Timeline.of(new Archive(target.store, ''), String),
     async [Symbol.asyncDispose](): Promise<void> {
@@ -168,4 +179,18 @@ describe('an archive whose history is compacted after a failed upload', () => {
       message: /users or leases is missing .* at or after a later base/,
     })
   })
+})
+
+describe("an archive whose first base arrives after the next leader's first listing", () => {
+  for (const hasSegment of [false, true])
+    it(`has a lease that was granted after that base${hasSegment ? ' and its segment' : ''}`, async () => {
+      await using node = await start()
+      if (hasSegment) await node.write().then(node.catchUp)
+      await node.write({ type: 'grantLease', lease: LEASE, ttlMs: 60_000 })
+      await node.changeLeaderDuringUploads()
+      await node.write()
+      await node.catchUp()
+      const timeline = await node.timeline()
+      assert.deepEqual(await restoredLeases(timeline, timeline.catalog.bases[0]!.revision), [LEASE])
+    })
 })

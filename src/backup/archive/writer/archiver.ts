@@ -19,7 +19,7 @@ import { prune, Sightings } from '../retention.ts'
 import { type BaseAuthor, storeBase } from './base.ts'
 import { Feed, isReadable, type FeedPosition } from './feed.ts'
 import type { Journal } from './journal.ts'
-import { findConflict, findResumePosition, hasCurrentKeys } from './resume.ts'
+import { findConflict, findResumePosition, hasCurrentKeys, lastEventBeforeRevision } from './resume.ts'
 import { PeriodicTask } from './periodic-task.ts'
 
 /** A segment ends with the revision that pushes the in-memory size of its records past this limit. */
@@ -210,7 +210,8 @@ export class Archiver {
     const catalog = await archive.catalog()
     const conflict = await findConflict(archive, catalog, this.#deps.replica.machine)
     if (conflict !== undefined) await this.#switchDirectory(conflict)
-    if (catalog.bases.length === 0) return this.#skipToPresent()
+    if (catalog.bases.length === 0)
+      return this.#skipToPresent(lastEventBeforeRevision(this.#deps.replica.machine))
     this.#position = await findResumePosition(archive, catalog, (position) => this.#isComplete(position))
     this.#reconcile(catalog, this.#position.revision)
     void this.#maintenance.run()
@@ -262,10 +263,11 @@ export class Archiver {
     void this.#maintenance.run()
   }
 
-  #skipToPresent(): void {
-    const { revision, applied, archiveAndStandby } = this.#deps.replica.machine
+  /** @param sequence the last event to skip */
+  #skipToPresent(sequence = this.#deps.replica.machine.archiveAndStandby.events.count): void {
+    const { revision, applied } = this.#deps.replica.machine
     this.#broken ??= { revision: this.neededRevision, since: this.#caughtUpAt }
-    this.#position = { revision, sequence: archiveAndStandby.events.count, index: applied.index }
+    this.#position = { revision, sequence, index: applied.index }
     this.#skippedTo = revision
     void this.#maintenance.run()
   }

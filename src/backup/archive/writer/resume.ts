@@ -1,3 +1,4 @@
+import { partitionPoint } from '../../../common/binary-search.ts'
 import { DamagedDataError } from '../../../common/errors.ts'
 import type { StateMachine } from '../../../kv/types.ts'
 import type { ArchiveSettings } from '../../../wire/recovery/archive-and-standby.ts'
@@ -32,6 +33,15 @@ export async function findResumePosition(
   if (isComplete(end) || newest.revision < revision) return end
   const fallback = await positionOf(archive, newest)
   return fallback !== undefined && isComplete(fallback) ? fallback : end
+}
+
+/**
+ * The last event that an archive without a base need not get. A former leader's base may still arrive, and its name does
+ * not show which events of the current revision it lacks.
+ */
+export function lastEventBeforeRevision({ archiveAndStandby, events, revision }: StateMachine): number {
+  const { trimmed, count } = archiveAndStandby.events
+  return trimmed + partitionPoint(count - trimmed, (i) => events.read(trimmed + i + 1).revision < revision)
 }
 
 /** Returns why this cluster must not continue the archive (it holds a different history), or undefined if it may. */
