@@ -66,6 +66,14 @@ async function eventsOf({ archive }: Timeline, point: RestorePoint): Promise<unk
   return batches.flat().flatMap(({ sequence }) => sequence ?? [])
 }
 
+describe('a time before the first base', () => {
+  it('is refused, although a segment has earlier events at the revision of that base', async () => {
+    const timeline = await timelineOf([{ events: [-40], name: -38 }, { changes: [10] }], 50)
+    await assert.rejects(timeline.atTime(msOf(-20)), /is before the beginning of the archive/)
+    assert.equal(await found(timeline, 5), '0')
+  })
+})
+
 describe('a time in an archive whose clock was wrong for a few seconds', () => {
   for (const skew of [60, YEAR, -60, -2 * HOUR])
     for (const size of [1, 5, 1000])

@@ -129,8 +129,10 @@ export class Timeline {
     const cut = await findCut(bracket, (each) => this.#readBracket(each, bases))
     const start = baseFor(bases, bracket.before?.revision ?? 0, untilMs)
     const named = this.#revisionNamedBy(bracket, start)
-    if (start.timeMs > untilMs && named === start.revision && cut.revision === undefined)
-      throw this.#tooOldError(time)
+    // Earlier events at the revision of a later base do not help, because the base may have later ones too.
+    const isBeforeStart =
+      cut.revision === undefined || (cut.revision <= start.revision && isLater(start, untilMs))
+    if (start.timeMs > untilMs && named === start.revision && isBeforeStart) throw this.#tooOldError(time)
     // An event can also have a later revision than the last change, on a standby or after a promotion.
     const revision = Math.max(named, cut.revision ?? 0)
     if (cut.undated > revision) {
