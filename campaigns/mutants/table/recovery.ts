@@ -164,8 +164,8 @@ export const RECOVERY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/backup/archive/writer/archiver.ts',
-        find: `this.#losses++\n      return this.#skipToPresent()`,
-        replace: `return this.#skipToPresent()`,
+        find: `this.#losses++\n      // The events that`,
+        replace: `// The events that`,
       },
     ],
     caughtBy: tests('backup/archive/failed-uploads'),
@@ -176,8 +176,8 @@ export const RECOVERY: readonly Mutant[] = [
     edits: [
       {
         file: 'src/backup/archive/writer/archiver.ts',
-        find: `this.#skipToPresent(lastEventBeforeRevision(this.#deps.replica.machine))`,
-        replace: `this.#skipToPresent()`,
+        find: `sequence: lastEventBeforeRevision(machine)`,
+        replace: `sequence: machine.archiveAndStandby.events.count`,
       },
     ],
     caughtBy: tests('backup/archive/failed-uploads'),

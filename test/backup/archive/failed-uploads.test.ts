@@ -169,12 +169,20 @@ describe('an archive whose history is compacted after a failed upload', () => {
     assert.deepEqual(await restoredLeases(timeline), [LEASE])
   })
 
-  it('gets a new base if the upload arrives late, and refuses a restore that would miss a lease', async () => {
+  it('gets a new base if the upload arrives late, and has a later lease even without that base', async () => {
     await using node = await staged(1)
     const timeline = await node.timeline()
     assert.deepEqual(await timeline.gaps(), [])
     assert.deepEqual(await restoredLeases(timeline), [LEASE])
-    await assert.rejects(restoredLeases(timeline, node.revision - 1), {
+    assert.equal(timeline.catalog.bases.length, 2)
+    assert.deepEqual(await restoredLeases(timeline, node.revision - 1), [LEASE])
+  })
+
+  it('refuses a restore that would miss a lease', async () => {
+    await using node = await staged(1)
+    const { archive, catalog } = await node.timeline()
+    await archive.deleteSegments(catalog.segments.filter(({ first, last }) => first > last))
+    await assert.rejects(restoredLeases(await node.timeline(), node.revision - 1), {
       constructor: DamagedDataError,
       message: /users or leases is missing .* at or after a later base/,
     })

@@ -210,8 +210,7 @@ export class Archiver {
     const catalog = await archive.catalog()
     const conflict = await findConflict(archive, catalog, this.#deps.replica.machine)
     if (conflict !== undefined) await this.#switchDirectory(conflict)
-    if (catalog.bases.length === 0)
-      return this.#skipToPresent(lastEventBeforeRevision(this.#deps.replica.machine))
+    if (catalog.bases.length === 0) return this.#skipToPresent()
     this.#position = await findResumePosition(archive, catalog, (position) => this.#isComplete(position))
     this.#reconcile(catalog, this.#position.revision)
     void this.#maintenance.run()
@@ -255,6 +254,8 @@ export class Archiver {
     if (revision > Math.max(this.neededRevision, this.#baseRevision)) {
       // Require the base even if a segment that arrives late closes the gap in the object names.
       this.#losses++
+      // The events that the skip keeps would otherwise count as lag until the next round.
+      void this.#changes.run()
       return this.#skipToPresent()
     }
     // Object names would not reveal a skip within the revision where a segment or base ends, so write nothing until
@@ -263,11 +264,15 @@ export class Archiver {
     void this.#maintenance.run()
   }
 
-  /** @param sequence the last event to skip */
-  #skipToPresent(sequence = this.#deps.replica.machine.archiveAndStandby.events.count): void {
-    const { revision, applied } = this.#deps.replica.machine
+  /**
+   * Keeps the events of the current revision. A base or segment that arrives late may end at that revision, and its name
+   * does not show which of them it lacks.
+   */
+  #skipToPresent(): void {
+    const { machine } = this.#deps.replica
+    const { revision, applied } = machine
     this.#broken ??= { revision: this.neededRevision, since: this.#caughtUpAt }
-    this.#position = { revision, sequence, index: applied.index }
+    this.#position = { revision, sequence: lastEventBeforeRevision(machine), index: applied.index }
     this.#skippedTo = revision
     void this.#maintenance.run()
   }

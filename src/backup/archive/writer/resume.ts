@@ -35,10 +35,7 @@ export async function findResumePosition(
   return fallback !== undefined && isComplete(fallback) ? fallback : end
 }
 
-/**
- * The last event that an archive without a base need not get. A former leader's base may still arrive, and its name does
- * not show which events of the current revision it lacks.
- */
+/** The last event from before the current revision, or the last trimmed one if that is later. */
 export function lastEventBeforeRevision({ archiveAndStandby, events, revision }: StateMachine): number {
   const { trimmed, count } = archiveAndStandby.events
   return trimmed + partitionPoint(count - trimmed, (i) => events.read(trimmed + i + 1).revision < revision)
