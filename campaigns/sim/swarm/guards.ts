@@ -14,7 +14,12 @@ interface Guard {
 const GUARDS: readonly Guard[] = [
   // It names another member's impairment, such as a low disk, which only that member has to report.
   { name: 'membership change', pattern: /would endanger the cluster/, conditions: [] },
-  { name: 'low disk', pattern: /(?<!is )low on disk space/, conditions: ['disk low', 'no writes'] },
+  // During a leadership transfer, a node refuses by what it knew as the leader, and reports that it has none.
+  {
+    name: 'low disk',
+    pattern: /(?<!is )low on disk space/,
+    conditions: ['disk low', 'no writes', 'no leader'],
+  },
   { name: 'full memory', pattern: /low on memory.*Writes are refused/, conditions: ['memory low'] },
   { name: 'low memory', pattern: /low on memory/, conditions: ['memory low'] },
   {
