@@ -177,7 +177,7 @@ export const RECOVERY: readonly Mutant[] = [
       {
         file: 'src/backup/archive/writer/archiver.ts',
         find: `sequence: lastEventBeforeRevision(machine)`,
-        replace: `sequence: machine.archiveAndStandby.events.count`,
+        replace: `sequence: Math.max(lastEventBeforeRevision(machine), machine.archiveAndStandby.events.count)`,
       },
     ],
     caughtBy: tests('backup/archive/failed-uploads'),
