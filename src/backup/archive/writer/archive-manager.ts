@@ -1,4 +1,5 @@
 import { sleep, waitAtMost, timeOfDay } from '../../../common/clock.ts'
+import { notApplied } from '../../../replica/refusals.ts'
 import type { Replica } from '../../../replica/replica.ts'
 import { whileLeader } from '../../../replica/while-leader.ts'
 import type { ArchiveStatus, SetArchiveRequest } from '../../../wire/recovery/archive.ts'
@@ -120,6 +121,8 @@ export class ArchiveManager {
       if (this.#needs(revision)) await sleep(clock, COMPACTION_RETRY_MS)
     }
     if (!this.#needs(revision) || !(replica.compaction.canWait || this.#hurry())) return undefined
+    // A new leader has yet to commit an entry, and nothing is wrong with the archive.
+    if (this.#archiver === undefined && this.#failure === '') return notApplied()
     const message =
       `the changes up to revision ${revision} are not archived yet: see \`balsa archive status\`. ` +
       'Compact again once they are, or run `balsa archive stop` to compact without archiving them'
