@@ -24,5 +24,9 @@ export class ExcusedGaps {
 export function skippedAfter(catalog: Catalog, revision: number): Span[] {
   const reach = reachOf(catalog, revision)
   const next = Math.min(...catalog.segments.map(({ first }) => first).filter((first) => first > reach + 1))
-  return next === Infinity ? [] : [{ first: reach + 1, last: next - 1 }, ...skippedAfter(catalog, next - 1)]
+  if (next === Infinity) return []
+  const later = skippedAfter(catalog, next - 1)
+  // A segment with only events holds no revision, so it does not divide a gap.
+  const last = later[0]?.first === next ? later.shift()!.last : next - 1
+  return [{ first: reach + 1, last }, ...later]
 }
