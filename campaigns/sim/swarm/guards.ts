@@ -9,6 +9,8 @@ interface Guard {
   readonly pattern: RegExp
   /** The refusing node must report one of these. Empty if a refusal is nothing to report. */
   readonly conditions: readonly ConditionKind[]
+  /** What it may report instead while it hands over the leadership. */
+  readonly duringTransfer?: ConditionKind
 }
 
 const GUARDS: readonly Guard[] = [
@@ -18,7 +20,8 @@ const GUARDS: readonly Guard[] = [
   {
     name: 'low disk',
     pattern: /(?<!is )low on disk space/,
-    conditions: ['disk low', 'no writes', 'no leader'],
+    conditions: ['disk low', 'no writes'],
+    duringTransfer: 'no leader',
   },
   { name: 'full memory', pattern: /low on memory.*Writes are refused/, conditions: ['memory low'] },
   { name: 'low memory', pattern: /low on memory/, conditions: ['memory low'] },
@@ -70,7 +73,9 @@ export class GuardChecks {
     world.checked('reporting refusals')
     const { now } = world.events
     const { count = 0, at = -Infinity } = this.#unreported.get(guard) ?? {}
-    if (node.conditions.some(({ kind }) => guard.conditions.includes(kind))) this.#unreported.delete(guard)
+    const alternative = node.replica?.status.transferring ? guard.duringTransfer : undefined
+    if (node.conditions.some(({ kind }) => guard.conditions.includes(kind) || kind === alternative))
+      this.#unreported.delete(guard)
     else if (now - at >= 1000) this.#unreported.set(guard, { count: count + 1, at: now })
     if (this.#unreported.get(guard)?.count === MAX_UNREPORTED)
       world.broken('honesty', `the status of ${node.id} does not say that it refuses requests: ${message}`)
