@@ -28,6 +28,9 @@ class Target {
   delay: number | undefined
   /** Replaces a listing, as if it had been made before the uploads so far. */
   isNextListingEmpty = false
+  /** While true, uploads of bases never end. Each leaves a function in `held` that stores it. */
+  holdsBases = false
+  readonly held: (() => Promise<unknown>)[] = []
   readonly store: ObjectStore
   readonly #inner = archiveIn().store
   #late: { name: string; chunks: Uint8Array[]; listings: number } | undefined
@@ -36,6 +39,11 @@ class Target {
     this.store = {
       ...this.#inner,
       put: async (name, content) => {
+        if (this.holdsBases && name.includes('base')) {
+          const chunks: Uint8Array[] = []
+          for await (const chunk of content) chunks.push(chunk)
+          return new Promise(() => this.held.push(() => this.#inner.put(name, chunks)))
+        }
         if (this.delay === undefined) return this.#inner.put(name, content)
         this.#late = { name, chunks: [], listings: this.delay }
         this.delay = undefined
@@ -85,12 +93,20 @@ async function start() {
     await finish(archiver.writeNow())
     await settled('the archive', () => archiver.progress.behindMs === 0 && archiver.progress.baseAtMs > 0)
   }
+  function changeLeader(): void {
+    controller.abort()
+    controller = new AbortController()
+    archiver = startArchiver(controller.signal)
+  }
   await catchUp()
 
   const put = decodeCommand(new RecordedWrite('k').data)
   return {
     clock,
+    target,
     catchUp,
+    changeLeader,
+    whenHeld: (count: number) => settled('the upload of a base', () => target.held.length >= count),
     machine: replica.machine,
     writeNow: () => finish(archiver.writeNow()),
     async write(operation: Operation = put.operation): Promise<number> {
@@ -107,10 +123,8 @@ async function start() {
     },
     /** Starts another archiver, whose first listing misses what this one has written. */
     async changeLeaderDuringUploads(): Promise<void> {
-      controller.abort()
-      controller = new AbortController()
       target.isNextListingEmpty = true
-      archiver = startArchiver(controller.signal)
+      changeLeader()
       await catchUp()
     },
     timeline: () => Timeline.of(new Archive(target.store, ''), String),
@@ -201,4 +215,29 @@ describe("an archive whose first base arrives after the next leader's first list
       const timeline = await node.timeline()
       assert.deepEqual(await restoredLeases(timeline, timeline.catalog.bases[0]!.revision), [LEASE])
     })
+})
+
+describe('an archive whose base after a gap arrives when its leader has been replaced', () => {
+  it('has a later lease, although the next leader never finished its own base', async () => {
+    await using node = await start()
+    await node.write()
+    await node.write({ type: 'compact', revision: await node.write() })
+    node.target.holdsBases = true
+    await node.writeNow()
+    await node.whenHeld(1)
+    await node.write({ type: 'grantLease', lease: LEASE, ttlMs: 60_000 })
+    node.changeLeader()
+    await node.writeNow()
+    await node.whenHeld(2)
+    await node.target.held[0]!()
+    await node.write()
+    await node.writeNow()
+
+    node.target.holdsBases = false
+    node.changeLeader()
+    await node.catchUp()
+    const timeline = await node.timeline()
+    assert.equal(timeline.catalog.bases.length, 2)
+    assert.deepEqual(await restoredLeases(timeline), [LEASE])
+  })
 })
