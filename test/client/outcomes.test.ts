@@ -83,6 +83,17 @@ describe('the outcome of a call', () => {
     })
   }
 
+  it("does not present one attempt's refusal as the outcome of a write that is in flight again", async () => {
+    const { clock, client, n1 } = await warmCluster(400)
+    let tries = 0
+    n1.handler = () => (++tries === 1 ? error('UNAVAILABLE', { notExecuted: true }) : undefined)
+    const put = new Outcome(client.put('k', 'v'))
+    await clock.advance(410)
+    assert.equal(tries, 2)
+    assert.ok(put.error instanceof OutcomeUnknownError)
+    assert.match(put.error.message, /may or may not have been applied; one attempt failed: .*UNAVAILABLE/)
+  })
+
   it('stays unknown after a lost connection, regardless of later attempts', async () => {
     const { cluster, clock, client, n1 } = await warmCluster(1000)
     n1.handler = () => undefined
