@@ -52,7 +52,9 @@ export class HeavyWriters {
       signals.push((await phase.retry(() => client.lock(LOCK + i))).signal)
 
     const usualRates = ids.map((id) => network.uplink(id).bytesPerMs)
-    for (const host of [...ids, ...(rng.chance(0.5) ? hosts : [])])
+    // A lone node sends no entries, so only the writers' links can keep them from writing gigabytes.
+    const areWritersNarrow = rng.chance(0.5) || ids.length === 1
+    for (const host of [...ids, ...(areWritersNarrow ? hosts : [])])
       network.uplink(host).bytesPerMs = UPLINK_BYTES_PER_MS
     // The manual asks for an uplink that carries one entry to all followers in 2.5 s.
     const maxBytes = Math.min(1_000_000, (2500 * UPLINK_BYTES_PER_MS) / ids.length)
