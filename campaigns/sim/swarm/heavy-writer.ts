@@ -43,7 +43,7 @@ export class HeavyWriters {
   }
 
   async #run(): Promise<void> {
-    const [{ events, ids, invariants, network, nodes }, phase, rng] = [this.#world, this.#phase, this.#rng]
+    const [{ events, ids, network }, phase, rng] = [this.#world, this.#phase, this.#rng]
     const hosts = Array.from({ length: rng.pick([1, 1, 3]) }, (_, i) => `uploader${i}`)
     const writers = hosts.map((host) => this.#connect(new Process(host, events)))
     const clients = [this.#connect(phase.process), ...writers]
@@ -79,10 +79,19 @@ export class HeavyWriters {
     // A single voter commits without its uplink, so only the bytes written limit the backlog of its read replica.
     const sendMs = (this.#writes * value.length * (ids.length - 1)) / UPLINK_BYTES_PER_MS
     phase.begin('catching up after large writes', Math.max(ids.length * LOAD_MS, sendMs) + STEP_MS)
-    const { committedIndex } = invariants
-    await phase.until(() => nodes.every(({ replica }) => (replica?.applied.index ?? 0) >= committedIndex))
-    for (const [i, id] of ids.entries()) network.uplink(id).bytesPerMs = usualRates[i]!
+    await this.#awaitCatchUp()
     for (const client of clients) await client.close()
+    // Writes that had timed out may have been committed meanwhile, and the usual uplinks are narrower still.
+    await this.#awaitCatchUp()
+    for (const [i, id] of ids.entries()) network.uplink(id).bytesPerMs = usualRates[i]!
+  }
+
+  #awaitCatchUp(): Promise<void> {
+    const { invariants, nodes } = this.#world
+    const { committedIndex } = invariants
+    return this.#phase.until(() =>
+      nodes.every(({ replica }) => (replica?.applied.index ?? 0) >= committedIndex),
+    )
   }
 
   #snapshotsInFlight(): number {
