@@ -22,11 +22,9 @@ export const SERVING: readonly Mutant[] = [
       {
         file: 'src/client/dispatch/calls.ts',
         find: `    if (this.outcomeUnknown) {
-      return new OutcomeUnknownError(
-        \`no response`,
+      // The reason may say`,
         replace: `    if (this.outcomeUnknown && this.timeoutMs < 0) {
-      return new OutcomeUnknownError(
-        \`no response`,
+      // The reason may say`,
       },
     ],
     caughtBy: tests('client/outcomes'),
