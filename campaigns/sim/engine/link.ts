@@ -12,6 +12,8 @@ export class Link {
   addedMs = 0
   /** The probability that TCP must retransmit a frame, which also holds up those behind it. */
   packetLoss = 0
+  /** A frame's retransmissions are drawn when it is sent. Those after this time are not lost. */
+  lossEndsAt = Infinity
   /** Picks Raft frames to lose. */
   loses: ((frame: Uint8Array) => boolean) | undefined
 }

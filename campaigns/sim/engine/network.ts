@@ -25,12 +25,6 @@ const CONNECT_TIMEOUT_MS = 1000
 const RETRANSMIT_MS = 200
 
 /**
- * The timeout of a frame's last retransmission, three seconds after it was sent. Pings would have closed a connection
- * between nodes by then, which is what a blocked link models.
- */
-const MAX_RETRANSMIT_MS = 1600
-
-/**
  * The network between hosts. Connections preserve order, stall while a link is blocked, and break if it stays
  * blocked. Data sent on a broken connection may still arrive.
  */
@@ -136,8 +130,9 @@ export class Network {
   /** The latency of the next frame, in milliseconds. */
   delay(link: Link): number {
     let usual = this.latencyMs + this.rng.exponential(this.latencyMs) + link.addedMs
-    for (let ms = RETRANSMIT_MS; this.rng.chance(link.packetLoss) && ms <= MAX_RETRANSMIT_MS; ms *= 2)
-      usual += ms
+    const isLost = (): boolean =>
+      this.rng.chance(link.packetLoss) && this.events.now + usual < link.lossEndsAt
+    for (let waitMs = RETRANSMIT_MS; isLost(); waitMs *= 2) usual += waitMs
     return link.slowMs === 0 ? usual : usual + this.rng.heavyTailed(link.slowMs, 1.1, 4000)
   }
 

@@ -63,7 +63,7 @@ const slowNode: Fault<World> = {
     const aspect = rng.pick(['roundTripMs', 'packetLoss', 'syncMs'] as const)
     const amount =
       aspect === 'packetLoss' ? rng.pick([1 / 64, 1 / 16, 3 / 16]) : rng.pick([50, 100, 200, 900])
-    return slowDown(world, world.leaderOrAny(rng), aspect, amount)
+    return slowDown(world, world.leaderOrAny(rng), aspect, amount, world.plan.troubleMs)
   },
 }
 
