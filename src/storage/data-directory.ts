@@ -163,7 +163,7 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
     opened.unshift(states)
     await states.open({ createIfMissing: identity === undefined, verifiesRows: isVerified })
     if (identity === undefined) await assertEmpty(disk, states.store)
-    const peers = await (identity === undefined ? PeersFile.create(disk) : PeersFile.open(disk))
+    let peers = await (identity === undefined ? PeersFile.create(disk) : PeersFile.open(disk))
     const draw = options.pickIncarnation ?? randomIncarnation
     const starts = await StartsFile.open(disk, draw)
     const address = await AddressFile.open(disk)
@@ -176,6 +176,11 @@ export async function openDataDirectory(disk: Disk, options: DataDirectoryOption
       const toJoin = await options.join?.(identity)
       // A founder's incarnation stands for a voter from the start, which a node that joins must never pass for.
       if (toJoin) ownIdentity = newIdentity(options, identity.joined ? identity.incarnation : draw(), toJoin)
+      // The directories that it has met may not be the cluster's, which it would then refuse. It has acted on nothing.
+      if (toJoin && peers.incarnations().size > 0) {
+        await starts.forgetPeers()
+        peers = await PeersFile.create(disk)
+      }
     }
     if (ownIdentity !== identity) await writeIdentity(disk, ownIdentity)
     const tokenKey = new TokenKeyFile(disk, ownIdentity.incarnation)

@@ -19,7 +19,7 @@ export class PeersFile {
     this.#incarnations = incarnations
   }
 
-  /** Creates an empty file on the first start. */
+  /** Creates an empty file, replacing any earlier one. */
   static async create(disk: Disk): Promise<PeersFile> {
     await disk.replaceFile(PEERS_FILE, encodeChecked({}))
     return new PeersFile(disk, new Map())

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { systemClock } from '../../src/common/clock.ts'
 import { DamagedDataError, OlderCopyError, WrongDirectoryError } from '../../src/common/errors.ts'
+import { configurationOf } from '../../src/raft/configuration.ts'
 import { LOG_START } from '../../src/raft/types.ts'
 import { encodeChecked } from '../../src/storage/checked-file.ts'
 import { checkAnchor, openDataDirectory, type DataDirectory } from '../../src/storage/data-directory.ts'
@@ -69,6 +70,30 @@ describe('data directory', () => {
       ])
     })
   })
+
+  for (const [outcome, isFound, isUsed, known] of [
+    ['forgets its peers if it is unused and joins a cluster', true, false, []],
+    ['remembers its peers if it is unused and finds no cluster', false, false, ['n2']],
+    ['remembers its peers if it has entries', true, true, ['n2']],
+  ] as const)
+    it(outcome, async () => {
+      const disk = new MemoryDisk()
+      const { clusterId } = await opened(disk, async (directory) => {
+        await directory.rememberPeer('n2', 22)
+        await directory.starts.remember('n2', { count: 1, random: 7, logBatch: 1 })
+        await directory.logStore.open(ALL)
+        if (isUsed) await directory.logStore.append([write(commands(LOG_START, 1, 1))])
+        return directory.identity
+      })
+      const cluster = { clusterId, clusterName: 'balsa', configuration: configurationOf(N1.members) }
+      const join = async () => (isFound ? cluster : undefined)
+      for (const options of [{ join, joinWhileUnused: true }, {}]) {
+        const directory = await openDataDirectory(disk, { ...N1, ...options })
+        await directory.close()
+        assert.deepEqual([...directory.peerIncarnations().keys()], known)
+        assert.deepEqual([...directory.starts.peers.keys()], known)
+      }
+    })
 
   it('gives each start a count and a unique number, and keeps the most recent starts', async () => {
     const disk = new MemoryDisk()
