@@ -69,10 +69,11 @@ export class Target {
 
   /** Opens the bucket for a process. */
   open(process: Process, signal?: AbortSignal): ObjectStore {
+    let listed = new Map<string, Buffer>()
     const bucket: Bucket = {
-      entries: () => this.#objects.entries(),
+      entries: () => (listed = new Map(this.#objects)).entries(),
       get: (name) => this.#get(name),
-      set: (name, content) => this.#put(name, content),
+      set: (name, content) => this.#put(name, content, listed),
       delete: (name) => this.#delete(name),
     }
     return new MemoryStore(bucket, (what, work) => {
@@ -99,7 +100,8 @@ export class Target {
     return [...this.objectsIn(dir).keys()].some((name) => this.#damaged.has(name))
   }
 
-  #put(name: string, content: Buffer): void {
+  /** @param listed the objects at the writer's last listing */
+  #put(name: string, content: Buffer, listed: ReadonlyMap<string, Buffer>): void {
     const world = this.#world
     this.#objects.set(name, content)
     world.encryption.stored(name, content)
@@ -107,7 +109,7 @@ export class Target {
     const isBase = base.startsWith('base-')
     const stored = catalogOf([{ name, bytes: content.length }])
     const [first, second] = isBase ? this.#basesIn(dir) : []
-    if (first?.name === name && second !== undefined)
+    if (first && second && (first.name === name || (second.name === name && !listed.has(first.name))))
       world.archives.extendedBackward(dir, { first: first.revision, last: second.revision })
     const mayDamage = world.plan.encrypts && world.isInjectingFaults && dir !== ''
     if (mayDamage && this.#rng.chance(isBase ? 0.15 : 0.01)) {

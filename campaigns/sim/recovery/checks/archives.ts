@@ -97,7 +97,7 @@ export class ArchiveChecks {
     this.#allowGap(dir, 'a segment is damaged', { first: first - 1, last })
   }
 
-  /** A former leader's first base has arrived after that of its successor, which had to archive nothing earlier. */
+  /** A former leader's first base has arrived too late for its successor, which had to archive nothing earlier. */
   extendedBackward(name: string, between: Span): void {
     const dir = this.#dirs.get(name)
     if (dir !== undefined) this.#allowGap(dir, 'a first base arrived late', between)
