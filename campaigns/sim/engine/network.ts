@@ -125,6 +125,8 @@ export class Network {
    */
   died(process: Process, power: boolean): void {
     for (const connection of this.#connections) connection.died(process, power)
+    // What waited for the uplink was in the process's memory.
+    this.uplink(process.name).clear()
   }
 
   /** The latency of the next frame, in milliseconds. */

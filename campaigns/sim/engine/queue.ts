@@ -15,6 +15,11 @@ export class Queue {
     return Math.min(this.#freeAt - now, bytes <= SMALL_BYTES ? this.maxWaitMs : Infinity)
   }
 
+  /** Later bytes no longer wait for those added so far. */
+  clear(): void {
+    this.#freeAt = 0
+  }
+
   /** Takes back bytes that were added, so that later ones do not wait for them. */
   cancel(bytes: number): void {
     this.totalBytes -= bytes
