@@ -10,6 +10,7 @@ import {
   WRITE_TAG_FEATURE,
   READ_PIPELINE_FEATURE,
   RECENT_WAIT_FEATURE,
+  WALL_CLOCK_FEATURE,
 } from '../../src/transport/hello.ts'
 import type { Greeting, Refusal } from '../../src/transport/transport.ts'
 import {
@@ -92,6 +93,7 @@ export function transportConformance(
         WRITE_TAG_FEATURE,
         READ_PIPELINE_FEATURE,
         RECENT_WAIT_FEATURE,
+        WALL_CLOCK_FEATURE,
       ]
       assert.deepEqual(atN1, [
         { id: 'n2', incarnation: 22, clientAddress: 'client of n2', ...SILENT_GREETING, features },

@@ -49,8 +49,8 @@ export const CLOCKS: readonly Mutant[] = [
     'A peer that is down, or has not replied to a new leader yet, confirms its clock',
     [
       'src/replica/lifecycle/peer-clocks.ts',
-      `periods >= PERIODS_WITHOUT_TIME`,
-      `periods <= PERIODS_WITHOUT_TIME`,
+      `peers.isConnected(id) && !peers.has(id, WALL_CLOCK_FEATURE)`,
+      `!peers.has(id, WALL_CLOCK_FEATURE)`,
     ],
     PEERS,
   ),

@@ -4,18 +4,14 @@ import type { Finding } from '../../health/findings.ts'
 import type { Configuration } from '../../raft/configuration.ts'
 import type { Heartbeat, HeartbeatReply } from '../../raft/messages.ts'
 import type { NodeId } from '../../raft/types.ts'
+import { WALL_CLOCK_FEATURE } from '../../transport/hello.ts'
+import type { Peers } from '../peers/peers.ts'
 
 /** The minimum interval between two readings that a node sends to a peer, in milliseconds. */
 const SEND_MS = 1000
 
 /** A node whose clock differs from the majority's by more than this many milliseconds reports it. */
 const MAX_OFFSET_MS = 60_000
-
-/**
- * A follower that has replied in this many periods, and never with a time, runs 0.6.0 or earlier. Others put one into
- * their first reply, but that may be dropped or overtaken.
- */
-const PERIODS_WITHOUT_TIME = 3
 
 /** A time of day from another node, and the monotonic time of its arrival. */
 interface Reading {
@@ -27,7 +23,7 @@ export interface PeerClocksDeps {
   readonly clock: Clock
   readonly logger: Pick<Logger, 'info' | 'warn'>
   readonly members: { readonly self: NodeId; readonly configuration: Voters }
-  readonly notes: { readonly replies: ReadonlyMap<NodeId, HeartbeatReply> }
+  readonly peers: Pick<Peers, 'has' | 'isConnected'>
 }
 
 type Voters = Pick<Configuration, 'voters' | 'outgoing'>
@@ -51,7 +47,6 @@ export class PeerClocks {
   readonly #deps: PeerClocksDeps
   readonly #maxAgeMs: number
   readonly #followers = new Map<NodeId, Reading>()
-  readonly #withoutTime = new Map<NodeId, { readonly reply: HeartbeatReply; readonly periods: number }>()
   #majority: Reading | undefined
   #checkAt = 0
   #differsSince: number | undefined
@@ -65,13 +60,13 @@ export class PeerClocks {
 
   /** See `TimeBounds.majorityMs`. Only a leader has the readings for it. */
   majorityMs(nowMs = timeOfDay(this.#deps.clock)): number {
-    const { members } = this.#deps
+    const { members, peers } = this.#deps
     return majorityTime(members.configuration, (id) => {
       if (id === members.self) return nowMs
       const reading = this.#followers.get(id)
-      const { periods = 0 } = this.#withoutTime.get(id) ?? {}
       // An older release counts as agreeing, or retention would stop until the upgrade is finished.
-      return reading === undefined && periods >= PERIODS_WITHOUT_TIME ? nowMs : this.#timeBy(reading)
+      const isOlder = peers.isConnected(id) && !peers.has(id, WALL_CLOCK_FEATURE)
+      return reading === undefined && isOlder ? nowMs : this.#timeBy(reading)
     })
   }
 
@@ -90,7 +85,6 @@ export class PeerClocks {
   /** Call when a peer is disconnected. It may return with another clock, or another release. */
   forget(id: NodeId): void {
     this.#followers.delete(id)
-    this.#withoutTime.delete(id)
   }
 
   /** Call periodically. */
@@ -98,11 +92,6 @@ export class PeerClocks {
     if (now < this.#checkAt) return
     this.#checkAt = now + SEND_MS
     this.informed.clear()
-    for (const [id, reply] of this.#deps.notes.replies) {
-      const last = this.#withoutTime.get(id)
-      if (!this.#followers.has(id) && reply !== last?.reply)
-        this.#withoutTime.set(id, { reply, periods: (last?.periods ?? 0) + 1 })
-    }
     this.#compare(now, isLeader)
   }
 

@@ -78,7 +78,6 @@ interface CoreParts {
   readonly logWrites: Stopwatch
   readonly digests: StateDigests
   readonly notes: LifecycleNotes
-  readonly clocks: PeerClocks
   readonly randomBytes: (count: number) => Uint8Array
   /** True until the node has voted or stored an entry. */
   readonly isEmpty: () => boolean
@@ -87,6 +86,7 @@ interface CoreParts {
 /** The components that monitor peers, disk and memory. */
 interface GuardParts {
   readonly peers: Peers
+  readonly clocks: PeerClocks
   readonly servingGuard: ServingGuard
   readonly spaceGuard: SpaceGuard
   readonly memory: MemoryGauge | undefined
@@ -163,9 +163,6 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
   fastWrites.reconfigured(configurations)
   members.changed(configurations)
   events.reconfigured.subscribe((changed) => members.changed(changed))
-  const notes = new LifecycleNotes()
-  const clocks = new PeerClocks(config.electionMs, { clock, logger, members, notes })
-  events.peerConnected.subscribe(() => clocks.informed.clear())
   return {
     directory,
     members,
@@ -176,8 +173,7 @@ function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps)
     randomBytes: deps.randomBytes ?? randomBytes,
     logWrites: new Stopwatch(clock),
     digests: new StateDigests(),
-    notes,
-    clocks,
+    notes: new LifecycleNotes(),
     isEmpty(): boolean {
       const { lastIndex, term } = raft.view()
       return lastIndex === 0 && term === 0
@@ -228,6 +224,8 @@ function guardParts(
     founders: config.peers,
     canJoin: config.join !== undefined,
   })
+  const clocks = new PeerClocks(config.electionMs, { clock, logger, members, peers })
+  events.peerConnected.subscribe(() => clocks.informed.clear())
   const historyLimit = new HistoryLimit(config, {
     logger,
     isLow: () => spaceGuard.diskAlert,
@@ -237,27 +235,15 @@ function guardParts(
   })
   const clientAddressOf = (node: NodeId): string =>
     node === id ? clientAddress : peers.clientAddressOf(node)
-  return { memory, spaceGuard, servingGuard, peers, historyLimit, clientAddressOf }
+  return { memory, spaceGuard, servingGuard, peers, clocks, historyLimit, clientAddressOf }
 }
 
 function drivenParts(
   config: NodeConfig,
   { restore }: LoadedReplica,
   { clock, logger, scheduler, seed, transport }: ReplicaDeps,
-  {
-    clocks,
-    digests,
-    directory,
-    events,
-    fastWrites,
-    logWrites,
-    members,
-    notes,
-    raft,
-    randomBytes,
-    state,
-  }: CoreParts,
-  { clientAddressOf, historyLimit, memory, peers, servingGuard, spaceGuard }: GuardParts,
+  { digests, directory, events, fastWrites, logWrites, members, notes, raft, randomBytes, state }: CoreParts,
+  { clientAddressOf, clocks, historyLimit, memory, peers, servingGuard, spaceGuard }: GuardParts,
 ): DrivenParts {
   const checkpointer = new Checkpointer(state, directory.stateStore, scheduler, {
     ...config,
@@ -336,8 +322,8 @@ function drivenParts(
 function lifecycleParts(
   config: NodeConfig,
   deps: ReplicaDeps,
-  { clocks, directory, events, logWrites, members, notes, raft, state }: CoreParts,
-  { clientAddressOf, memory, peers, spaceGuard }: GuardParts,
+  { directory, events, logWrites, members, notes, raft, state }: CoreParts,
+  { clocks, clientAddressOf, memory, peers, spaceGuard }: GuardParts,
   { checkpointer, driver, snapshotSender }: DrivenParts,
 ): LifecycleParts {
   const { electionMs, id } = config

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { HeartbeatReply } from '../../../src/raft/messages.ts'
+import { PREVIOUS } from '../../../campaigns/release/previous.ts'
 import { conditionsOf } from '../../../src/replica/health/conditions.ts'
 import { majorityTime, PeerClocks } from '../../../src/replica/lifecycle/peer-clocks.ts'
+import { FEATURES } from '../../../src/transport/hello.ts'
 import { SkewedClock } from '../../support/manual-clock.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
 
@@ -27,18 +28,20 @@ describe('the clocks that a leader knows', () => {
   function leader() {
     const clock = new SkewedClock()
     clock.skewMs = 9000 - clock.now()
-    const replies = new Map<string, HeartbeatReply>()
+    /** The features of the connected peers. */
+    const connected = new Map<string, readonly string[]>()
     const clocks = new PeerClocks(1000, {
       clock,
       logger: { info() {}, warn() {} },
       members: { self: 'n1', configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [] } },
-      notes: { replies },
+      peers: {
+        isConnected: (id) => connected.has(id),
+        has: (id, feature) => connected.get(id)?.includes(feature) ?? false,
+      },
     })
-    const reply = (from: string, timeMs?: number): void => {
-      replies.set(from, { type: 'heartbeatReply', from, to: 'n1', term: 1, readContext: 0 })
-      if (timeMs) clocks.received(replies.get(from)!, timeMs)
-    }
-    return { clock, clocks, reply }
+    const reply = (from: string, timeMs: number): void =>
+      clocks.received({ type: 'heartbeatReply', from, to: 'n1', term: 1, readContext: 0 }, timeMs)
+    return { clock, clocks, connected, reply }
   }
 
   it('are too few until a voter has replied', () => {
@@ -58,17 +61,22 @@ describe('the clocks that a leader knows', () => {
     assert.equal(clocks.majorityMs(), 0)
   })
 
-  it('include its own in place of a node of 0.6.0, which keeps replying without one', () => {
-    const { clock, clocks, reply } = leader()
-    const times = [true, false, false, true, true].map((replies) => {
-      if (replies) reply('n2')
+  it('include its own in place of a node of 0.6.0, while that is connected', () => {
+    const { clocks, connected } = leader()
+    connected.set('n2', PREVIOUS.peerFeatures)
+    assert.equal(clocks.majorityMs(), 9000)
+    connected.delete('n2')
+    assert.equal(clocks.majorityMs(), 0)
+  })
+
+  it('never include its own in place of a current node, however long that sends no time', () => {
+    const { clock, clocks, connected } = leader()
+    connected.set('n2', FEATURES)
+    for (let i = 0; i < 10; i++) {
       clock.pass(1000)
       clocks.check(clock.now(), true)
-      return clocks.majorityMs()
-    })
-    assert.deepEqual(times, [0, 0, 0, 0, 14_000])
-    clocks.forget('n2')
-    assert.equal(clocks.majorityMs(), 0)
+      assert.equal(clocks.majorityMs(), 0)
+    }
   })
 })
 
