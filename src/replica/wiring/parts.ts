@@ -136,7 +136,7 @@ export function wireReplica(config: NodeConfig, loaded: LoadedReplica, deps: Rep
 
 function coreParts(config: NodeConfig, loaded: LoadedReplica, deps: ReplicaDeps): CoreParts {
   const { directory, initial, members, recovered } = loaded
-  const { clock, logger } = deps
+  const { clock } = deps
   const state = { machine: loaded.machine }
   const events = new ReplicaEvents(deps.onError)
   const fastWrites = new FastWrites({
