@@ -138,7 +138,7 @@ export const IMPAIRMENTS: readonly Mutant[] = [
         replace: 'isComparable ? applicable : applicable',
       },
     ],
-    caughtBy: swarm('impaired-minority'),
+    caughtBy: tests('replica/lifecycle/staleness'),
   },
   {
     name: 'equal-stalls-count-as-faults',
