@@ -7,22 +7,7 @@ export interface Release {
   readonly level: number
 }
 
-export const PREVIOUS: Release & { readonly peerFeatures: readonly string[] } = {
-  debianVersion: '1:0.6.0',
-  commit: 'e195fd7c',
-  level: 17,
-  // Its `FEATURES` in src/transport/hello.ts.
-  peerFeatures: [
-    'transfer',
-    'read-index',
-    'ping',
-    'forward',
-    'lifecycle',
-    'write-tag',
-    'read-pipeline',
-    'recent-wait',
-  ],
-}
+export const PREVIOUS: Release = { debianVersion: '1:0.7.0', commit: 'de513933', level: 18 }
 
 /** Its nodes crash if their files are replaced, so the Debian package's scripts treat it specially. */
 export const RELEASE_0_3: Release = { debianVersion: '0.3.0', commit: 'c1ab673b', level: 11 }

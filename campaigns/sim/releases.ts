@@ -1,6 +1,5 @@
 import { Level, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
-import { FEATURES } from '../../src/transport/hello.ts'
-import { PREVIOUS } from '../release/previous.ts'
+import { FEATURES, WALL_CLOCK_FEATURE } from '../../src/transport/hello.ts'
 import type { Rng } from './engine/rng.ts'
 
 /** A release as its peers see it. Simulated nodes run this source, limited to the release's level and features. */
@@ -14,10 +13,11 @@ export interface Release {
 
 export const CURRENT_RELEASE: Release = { name: 'current', level: NEWEST_LEVEL, features: FEATURES }
 
+/** 0.6.0, the last release that peers can tell from this one. */
 export const PREVIOUS_RELEASE: Release = {
   name: 'previous',
-  level: PREVIOUS.level,
-  features: PREVIOUS.peerFeatures,
+  level: Level.Segments,
+  features: FEATURES.filter((feature) => feature !== WALL_CLOCK_FEATURE),
 }
 
 const STREAM_FEATURES = ['transfer', 'read-index', 'forward', 'lifecycle']

@@ -10,6 +10,7 @@ export const RECORDED_RELEASES: readonly string[] = [
   'af3f5300',
   '42c4f64d',
   'e195fd7c',
+  'de513933',
 ]
 
 /**

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { PREVIOUS } from '../../../campaigns/release/previous.ts'
+import { PREVIOUS_RELEASE } from '../../../campaigns/sim/releases.ts'
 import { conditionsOf } from '../../../src/replica/health/conditions.ts'
 import { majorityTime, PeerClocks } from '../../../src/replica/lifecycle/peer-clocks.ts'
 import { FEATURES } from '../../../src/transport/hello.ts'
@@ -63,7 +63,7 @@ describe('the clocks that a leader knows', () => {
 
   it('include its own in place of a node of 0.6.0, while that is connected', () => {
     const { clocks, connected } = leader()
-    connected.set('n2', PREVIOUS.peerFeatures)
+    connected.set('n2', PREVIOUS_RELEASE.features)
     assert.equal(clocks.majorityMs(), 9000)
     connected.delete('n2')
     assert.equal(clocks.majorityMs(), 0)
