@@ -10,8 +10,8 @@ const root = path.dirname(path.dirname(url.fileURLToPath(import.meta.url)))
 
 /**
  * Returns an error message if this version of Node is too old, or else `undefined`.
- * @param {string} version such as 20.19.0
- * @param {string} engines the range in package.json, such as >=20.19
+ * @param {string} version such as 26.15.1
+ * @param {string} engines the range in package.json, such as >=26.15
  */
 export function nodeProblem(version, engines) {
   const required = (engines.match(/\d+/g) || []).map(Number)
@@ -20,18 +20,7 @@ export function nodeProblem(version, engines) {
     const difference = (found[part] || 0) - (required[part] || 0)
     if (difference > 0) return undefined
     if (difference < 0) {
-      return [
-        'Balsa needs Node ' +
-          required.join('.') +
-          ' or newer; this is Node ' +
-          version +
-          ' (' +
-          process.execPath +
-          ').',
-        'Install a newer version and run the same command again:',
-        '  from https://nodejs.org/en/download',
-        '  or with a version manager: `nvm install 26`, `fnm install 26`, `volta install node@26`',
-      ].join('\n')
+      return `Balsa needs Node.js ${required.join('.')} or later, but this is ${version} (${process.execPath}): install it from https://nodejs.org/en/download.`
     }
   }
   return undefined

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
 import { existsSync, readdirSync } from 'node:fs'
-import { availableParallelism, constants } from 'node:os'
+import { availableParallelism } from 'node:os'
 import { join, relative } from 'node:path'
-import { parseArgs } from 'node:util'
+import { convertProcessSignalToExitCode, parseArgs } from 'node:util'
 import { isInSuite, isSelected, SLOW_SUFFIX, SUITES } from './lib/suites.mjs'
 import { runTestFiles } from './lib/test-file.mjs'
 
@@ -57,7 +57,7 @@ export async function main(root, argv) {
   const results = await runAll(root, files, { ...options, signal: abort.signal })
   if (receivedSignal !== undefined) {
     console.log(`interrupted by ${receivedSignal}`)
-    process.exitCode = 128 + constants.signals[receivedSignal]
+    process.exitCode = convertProcessSignalToExitCode(receivedSignal)
     return
   }
   summarize(results, performance.now() - startedAt)

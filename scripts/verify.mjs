@@ -20,8 +20,8 @@ With PATHs, it checks only those, and the types of the files that import them di
 Options:
   --fix  apply lint and formatting fixes instead, as npm run fix does`
 
-const TSC = join(modules, 'typescript', 'bin', 'tsc')
-const ESLINT = join(modules, 'eslint', 'bin', 'eslint.js')
+const TSC = join(modules, '@typescript', 'native', 'bin', 'tsc')
+const OXLINT = join(modules, 'oxlint', 'bin', 'oxlint')
 const PRETTIER = join(modules, 'prettier', 'bin', 'prettier.cjs')
 const CRUISER = join(modules, 'dependency-cruiser', 'bin', 'dependency-cruise.mjs')
 
@@ -86,7 +86,7 @@ function stepsFor(files) {
 
 /** @type {(targets: string[]) => Step} */
 function lint(targets) {
-  return ['lint', [ESLINT, shouldFix ? '--fix' : '--max-warnings=0', '--no-warn-ignored', ...targets]]
+  return ['lint', [OXLINT, ...(shouldFix ? ['--fix'] : []), '--no-error-on-unmatched-pattern', ...targets]]
 }
 
 /** @type {(targets: string[]) => Step} */
@@ -119,7 +119,7 @@ function run(args) {
     const child = spawn(process.execPath, args, {
       cwd: root,
       stdio: ['ignore', 'pipe', 'pipe'],
-      env: { ...process.env, BALSA_KEEP_ERASED: 'no' },
+      env: { ...process.env, NODE_DISABLE_COMPILE_CACHE: '1' },
     })
     let output = ''
     for (const stream of [child.stdout, child.stderr])

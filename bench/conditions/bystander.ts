@@ -33,4 +33,4 @@ do {
   await sleep(INTERVAL_MS)
 } while (!stop.signal.aborted)
 await Promise.all(puts)
-process.disconnect()
+process.disconnect!()

@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { BalsaClient, BalsaError, type Change } from '../../src/index.ts'
-import { eraseAll } from '../../scripts/lib/erased.mjs'
 import { writeRecipes } from '../../test/support/recipes.ts'
 import { until } from '../../test/support/until.ts'
 import { Rng } from '../sim/engine/rng.ts'
@@ -41,8 +40,6 @@ export interface CampaignOptions {
 /** Runs all workloads concurrently on a dedicated cluster, and checks the observations. */
 export async function runCampaign({ dir, seconds, seed, print }: CampaignOptions): Promise<Check[]> {
   await writeRecipes(dir)
-  // Otherwise every participant would load the compiler at the same time.
-  for (const folder of [import.meta.dirname, dir]) await eraseAll(folder, new AbortController().signal)
   await using cluster = await FaultyCluster.start(dir)
   const { endpoints } = cluster
   const clients = Array.from({ length: CLIENTS }, () => new BalsaClient({ endpoints, timeoutMs: 10_000 }))

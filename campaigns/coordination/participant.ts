@@ -142,4 +142,4 @@ await Promise.all([
   repeat(() => work(client, doJob, stop.signal)),
 ])
 await client.close()
-process.disconnect()
+process.disconnect!()

@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { RUN_TYPESCRIPT } from '../../scripts/lib/typescript.mjs'
 import { CACHE, type CommandLine, JAZZER } from './install.ts'
 import { MAX_INPUT_BYTES, type Target } from './target.ts'
 
@@ -34,9 +35,8 @@ export async function fuzz(
   writeFileSync(entry, `export { fuzz } from ${JSON.stringify(new URL('entry.ts', import.meta.url))}\n`)
   const args = [
     ...nodeArgs,
-    // For `module.register`; see module-hooks.mjs.
-    '--disable-warning=DEP0205',
-    ...['--import', new URL('../../scripts/lib/erase-types.mjs', import.meta.url).href],
+    ...RUN_TYPESCRIPT,
+    ...['--no-warnings', '--experimental-loader', new URL('strip-types.ts', import.meta.url).href],
     ...[join(JAZZER, 'dist', 'cli.js'), entry, corpus],
     ...target.covers.flatMap((path) => ['--includes', join(ROOT, 'src', path)]),
     ...['--excludes', join(ROOT, 'node_modules')],

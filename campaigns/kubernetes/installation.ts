@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { erased } from '../../scripts/lib/erased.mjs'
 import type { ClientOptions, ClusterStatus, Member } from '../../src/index.ts'
 import type { Audit, Report } from './client.ts'
 import { CLIENT_MACHINE, type Lab } from './lab.ts'
@@ -190,11 +190,11 @@ export class Installation {
       ...(tls && { tls: { ca: '/tls/ca.crt' } }),
       ...(audience && { login: { tokenFile: '/login/token' } }),
     }
-    const program = String(erased(join(import.meta.dirname, 'client.ts')))
+    const program = readFileSync(join(import.meta.dirname, 'client.ts'), 'utf8')
     const container = {
       name: 'client',
       image: `balsa:${tag}`,
-      command: ['node', '--input-type=module', '--eval', program],
+      command: ['node', '--input-type=module-typescript', '--eval', program],
       env: [{ name: 'CLIENT_OPTIONS', value: JSON.stringify(options) }],
       resources: { requests: { cpu: '100m' } },
       volumeMounts: volumes.map(({ name }) => ({ name, mountPath: `/${name}` })),

@@ -101,7 +101,7 @@ export class LinKv implements Workload {
     const reply = await client.request(bodyOf(operation))
     const type = reply?.type
     if (type === 'read_ok') {
-      this.#recorder.ok(process, { value: reply!.value as number })
+      this.#recorder.ok(process, { value: reply!.value })
       this.#recordValue(operation.key, reply!.value as number)
     } else if (type === 'write_ok' || type === 'cas_ok') {
       this.#recorder.ok(process, { succeeded: true })

@@ -28,11 +28,11 @@ export class TreeCopy implements Disposable {
         cpSync(join(source, part), join(this.root, part), { recursive: true })
     }
     symlinkSync(join(source, 'node_modules'), join(this.root, 'node_modules'))
-    // This cache is keyed by file content, so all copies can share it. A build needs the rest of .cache to itself.
-    const cache = join(source, '.cache', 'erased')
+    // Node checks each entry of this cache against its source, so all copies can share it. A build needs the rest of .cache to itself.
+    const cache = join(source, '.cache', 'compiled')
     mkdirSync(cache, { recursive: true })
     mkdirSync(join(this.root, '.cache'))
-    symlinkSync(cache, join(this.root, '.cache', 'erased'))
+    symlinkSync(cache, join(this.root, '.cache', 'compiled'))
   }
 
   /** Writes the changed files. Returns a function that restores the originals. */

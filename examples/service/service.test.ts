@@ -60,7 +60,7 @@ describe('the example service', () => {
   after(() => cluster.stop())
 
   it('starts with the command in its README', async () => {
-    const args = ['--import', './scripts/lib/erase-types.mjs', 'examples/service/main.ts']
+    const args = ['--import', './scripts/lib/preload.mjs', 'examples/service/main.ts']
     const child = spawn(process.execPath, args, {
       cwd: fileURLToPath(new URL('../..', import.meta.url)),
       env: { ...process.env, PORT: '0', BALSA_ENDPOINTS: cluster.endpoints.join() },

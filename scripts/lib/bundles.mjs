@@ -1,4 +1,3 @@
-import { execFileSync } from 'node:child_process'
 import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, join, posix } from 'node:path'
 import { gzipSync } from 'node:zlib'
@@ -8,6 +7,9 @@ import { gzipSync } from 'node:zlib'
  * startup, and only if tracing is on.
  */
 const TRACING = './telemetry/tracing/open-telemetry.js'
+
+/** The same as `engines` in package.json. */
+const TARGET = 'node26.15'
 
 /** Unused code can be dropped only from ES modules. */
 const PREFER_ES_MODULES = { mainFields: ['module', 'main'], conditions: ['module'] }
@@ -35,7 +37,7 @@ export async function compile(root, dist, { sourcemap = true } = {}) {
       entryPoints: files.map((file) => join('src', file)),
       outdir: dist,
       outbase: 'src',
-      target: 'es2023',
+      target: TARGET,
       platform: 'node',
       sourcemap,
       sourcesContent: false,
@@ -65,7 +67,6 @@ export async function bundleProgram(dist) {
   await bundleProtos(dist)
   await bundleStoreCommands(dist)
   await bundleServe(dist)
-  await inlineBytecodeLoader(dist)
   // For the release's bill of materials.
   writeFileSync(join(dist, 'inlined.json'), JSON.stringify([...new Set(inlined)].sort()))
   chmodSync(join(dist, 'cli', 'main.js'), 0o755)
@@ -214,7 +215,7 @@ function packagesIn(metafile) {
 }
 
 /**
- * Bundles the client library: as CommonJS for tools that still need it, such as Jest before Node 24.9, or as an ES
+ * Bundles the client library: as CommonJS for tools that still need it, such as Jest, or as an ES
  * module for `balsa-client`.
  *
  * @param {string} dist the build directory
@@ -311,7 +312,7 @@ async function bundle(dist, options) {
     ...options,
     bundle: true,
     platform: 'node',
-    target: 'node20',
+    target: TARGET,
     logLevel: 'error',
   })
   // Otherwise the esbuild process would stay alive as long as any cluster that this process starts.
@@ -326,44 +327,15 @@ async function bundle(dist, options) {
  * @param {string} dist the build directory
  */
 async function bundleStoreCommands(dist) {
-  const esbuild = await import('esbuild')
-  await esbuild.build({
-    absWorkingDir: dist,
+  await bundle(dist, {
     entryPoints: ['cli/process.js'],
     outfile: 'cli/store-commands.cjs',
-    bundle: true,
+    format: 'cjs',
     packages: 'external',
     external: ['./server/node.js', './client/admin/backup.js'],
     plugins: [withoutCommands()],
-    banner: { js: '(function (module, require) {' },
-    footer: { js: '})' },
-    // A script that is loaded from bytecode cannot use `import()`.
+    // `import()` would load those parts too.
     supported: { 'dynamic-import': false },
-    platform: 'node',
-    format: 'cjs',
-    target: 'node20',
-    keepNames: true,
-    logLevel: 'error',
-  })
-  await esbuild.stop()
-  saveBytecode(join(dist, 'cli', 'store-commands.cjs'))
-}
-
-/**
- * Saves every command from loading one more file.
- *
- * @param {string} dist the build directory
- */
-async function inlineBytecodeLoader(dist) {
-  await bundle(dist, {
-    entryPoints: ['cli/main.js'],
-    outfile: 'cli/main.js',
-    allowOverwrite: true,
-    format: 'esm',
-    keepNames: false,
-    external: ['./cli/commands/*', './cli/process.js', './workarounds/descriptors.js'],
-    sourcemap: existsSync(join(dist, 'cli', 'main.js.map')),
-    sourcesContent: false,
   })
 }
 
@@ -404,23 +376,6 @@ function withoutCommands(except) {
           : undefined,
       ),
   }
-}
-
-/**
- * Saves V8's code cache of a file, for src/workarounds/bytecode.ts. Compiling takes a fifth of the CPU time of a put.
- *
- * @param {string} file
- */
-function saveBytecode(file) {
-  // Without --no-lazy, the cache has only the functions that have run. But V8 refuses one that is saved with this flag still set.
-  const program = `const [, file, cache] = process.argv
-    v8.setFlagsFromString('--no-lazy')
-    const script = new vm.Script(fs.readFileSync(file, 'utf8'))
-    v8.setFlagsFromString('--lazy')
-    fs.writeFileSync(cache, script.createCachedData())`
-  const cache = `${file}.${process.version}-${process.arch}.cache`
-  // A fixed seed makes builds reproducible.
-  execFileSync(process.execPath, ['--random-seed=1', '-e', program, file, cache])
 }
 
 /**

@@ -1,6 +1,6 @@
 // Takes the place of `@grpc/grpc-js` in the library's bundles, where it is an optional peer dependency. It is CommonJS,
 // because a failed `import` cannot be caught, and the bundlers of applications do not follow `createRequire`.
-/* eslint-disable @typescript-eslint/no-require-imports */
+/* oxlint-disable typescript/no-require-imports */
 
 /** @param {string} problem @param {ErrorOptions} [options] */
 function unusable(problem, options) {

@@ -13,8 +13,8 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
-import { constants } from 'node:os'
 import { basename, delimiter, join } from 'node:path'
+import { convertProcessSignalToExitCode } from 'node:util'
 import {
   bundleClient,
   bundleGrpcJsStack,
@@ -91,6 +91,7 @@ async function timed(what, work) {
  * @property {boolean} [optional]
  * @property {string[]} [os]
  * @property {string[]} [cpu]
+ * @property {string[]} [libc]
  */
 
 /**
@@ -108,7 +109,7 @@ export function installProblem(root) {
   const locked = readPackages(join(root, 'package-lock.json')) ?? {}
   for (const [path, expected] of Object.entries(locked)) {
     const found = installed[path]
-    if (path === '' || (!found && expected.optional && !isForThisPlatform(expected))) continue
+    if (path === '' || (!found && expected.optional && !isNeededHere(expected))) continue
     if (found?.version !== expected.version || found?.integrity !== expected.integrity)
       return 'the lock file changed'
   }
@@ -128,9 +129,14 @@ function readPackages(file) {
   return text === undefined ? undefined : JSON.parse(text).packages
 }
 
-/** @param {LockedPackage} expected */
-function isForThisPlatform(expected) {
+/**
+ * Whether npm is sure to install an optional package. It chooses among the builds for different C libraries by itself.
+ *
+ * @param {LockedPackage} expected
+ */
+function isNeededHere(expected) {
   return (
+    expected.libc === undefined &&
     (expected.os ?? [process.platform]).includes(process.platform) &&
     (expected.cpu ?? [process.arch]).includes(process.arch)
   )
@@ -173,7 +179,7 @@ async function install(root) {
   }
   replaceDirectory(root, join(tempDir, 'node_modules'), 'node_modules')
   // Nothing else limits the growth of the caches.
-  removeEntries(join(root, '.cache'), /^erased$/)
+  removeEntries(join(root, '.cache'), /^compiled$/)
   return true
 }
 
@@ -219,7 +225,7 @@ async function build(root) {
 
 /** @param {string} root */
 async function buildTypes(root) {
-  const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc')
+  const compiler = join(root, 'node_modules', '@typescript', 'native', 'bin', 'tsc')
   const args = [compiler, '-p', 'tsconfig.build.json', '--noCheck']
   return (await run(process.execPath, args, root)) === 0 && bundleTypes(root)
 }
@@ -240,11 +246,11 @@ export function commitOf(root) {
 }
 
 /**
- * A hash of all build inputs. Node's version is one, because the build contains V8's bytecode.
+ * A hash of all build inputs.
  * @param {string} root
  */
 export function hashOfSources(root) {
-  const hash = createHash('sha256').update(process.version)
+  const hash = createHash('sha256')
   for (const source of SOURCES) {
     for (const file of listFiles(join(root, source))) {
       const bytes = readFileSync(join(root, source, file))
@@ -349,7 +355,7 @@ async function run(program, args, cwd) {
   const stop = (signal) => {
     child.kill()
     // The next setup takes over the lock and removes the leftovers.
-    process.exit(128 + constants.signals[signal])
+    process.exit(convertProcessSignalToExitCode(signal))
   }
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP']
   for (const signal of signals) process.on(signal, stop)

@@ -219,8 +219,6 @@ function toFileResult(events, exit, options) {
     const name = [...path.slice(0, nesting), event.name].join(' › ')
     path.splice(nesting)
     if (event.skip !== undefined) {
-      // Node 20 reports tests excluded by --test-name-pattern as skipped.
-      if (event.skip.startsWith('test name does not match')) continue
       result.skipped++
       result.skips.push(event.skip === 'true' || event.skip === '' ? name : `${name}: ${event.skip}`)
     } else if (event.type === 'pass') {

@@ -1,2 +1,2 @@
 /** The Node arguments for running a TypeScript program. */
-export const RUN_TYPESCRIPT = ['--import', new URL('./erase-types.mjs', import.meta.url).href]
+export const RUN_TYPESCRIPT = ['--import', new URL('./preload.mjs', import.meta.url).href]

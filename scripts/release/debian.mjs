@@ -89,7 +89,7 @@ function packagedUnit(unit) {
 
 /** @param {string} maintainer @param {Date} date @returns {Entry[]} */
 function documentation(maintainer, date) {
-  const generator = ['--import', './scripts/lib/erase-types.mjs', 'scripts/release/debian/manual.mjs']
+  const generator = ['--import', './scripts/lib/preload.mjs', 'scripts/release/debian/manual.mjs']
   const manual = run(process.execPath, [...generator, version, date.toISOString().slice(0, 10)])
   const changelog = `balsa (${DEBIAN_VERSION}) stable; urgency=medium
 

@@ -4,7 +4,7 @@ import type { Change, Child, Entry, OwnBytes } from './calls/results.ts'
 import type { Scan } from './keys/scan.ts'
 import type { Exactly, OutcomeOf, ResultFor, TransactionBody, TransactionResult } from './keys/transaction.ts'
 
-/* eslint-disable @typescript-eslint/no-unused-vars -- Without matching type parameters on all overloads, TypeScript
+/* oxlint-disable no-unused-vars -- Without matching type parameters on all overloads, TypeScript
    cannot infer the parameters of a function that implements a method. */
 
 /**

@@ -10,7 +10,7 @@ import descriptor, {
   type IEnumDescriptorProto,
   type IFieldDescriptorProto,
   type IServiceDescriptorProto,
-} from 'protobufjs/ext/descriptor/index.js'
+} from 'protobufjs/ext/descriptor.js'
 import { readResource } from '../resources/files.ts'
 
 /** The .proto files of the client-facing services. Their imports are included too. */

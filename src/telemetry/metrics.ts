@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { monitorEventLoopDelay, performance } from 'node:perf_hooks'
-import type { Metric, Registry } from 'prom-client'
+import type { Metric, Registry } from '@prometheus-io/client'
 import { DURATION_BOUNDS_MS, type DurationHistogram } from '../common/clock.ts'
 import type { NodeConfig } from '../config/config.ts'
 import { KV_LIMITS } from '../kv/limits.ts'
@@ -60,7 +60,7 @@ export class NodeMetrics {
   }
 
   /**
-   * The metric classes of prom-client are unsuitable: a gauge without a value reports 0, and a histogram cannot be
+   * The metric classes of Prometheus's client are unsuitable: a gauge without a value reports 0, and a histogram cannot be
    * given bucket counts. The registry only calls `get`.
    */
   #newRegistry(): Registry {

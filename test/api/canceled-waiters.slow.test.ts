@@ -52,7 +52,7 @@ function intercept(
   t: TestContext,
   handle: (submit: Router['submit'], ...args: Submission) => void,
 ): Disposable {
-  // eslint-disable-next-line @typescript-eslint/unbound-method -- the mock supplies `this`
+  // oxlint-disable-next-line typescript/unbound-method -- the mock supplies `this`
   const { submit } = Router.prototype
   const { mock } = t.mock.method(Router.prototype, 'submit', function (this: Router, ...args: Submission) {
     handle(submit.bind(this), ...args)

@@ -1,9 +1,10 @@
 // Runs nodes, the library and the command line with reworded messages. All decisions must stay the same.
 import assert from 'node:assert/strict'
+import { registerHooks } from 'node:module'
 import { describe, it } from 'node:test'
-import { registerHooks } from '../../scripts/lib/module-hooks.mjs'
+import { load } from '../support/reword-hook.ts'
 
-await registerHooks(new URL('../support/reword-hook.ts', import.meta.url))
+registerHooks({ load })
 
 const { balsa } = await import('./support/balsa.ts')
 const { startLiveNode } = await import('../support/live-cluster.ts')

@@ -72,10 +72,11 @@ describe('the bundle of `serve`', () => {
 })
 
 describe('startup of put and get', () => {
-  it('needs three build files and one package', async () => {
+  it('needs four build files and one package', async () => {
     const place = temporaryDirectory()
     const needed = [
       'dist/cli/main.js',
+      'dist/cli/node-version.js',
       'dist/cli/commands/keys/store.js',
       BUNDLE,
       'package.json',
@@ -88,15 +89,7 @@ describe('startup of put and get', () => {
     const balsa = (...args: string[]) => promisify(execFile)(process.execPath, [...start, ...args])
     await balsa('--json', 'put', 'city', 'London')
     assert.equal((await balsa('get', 'city')).stdout, 'London\n')
-  })
-
-  it('has bytecode that this Node accepts', async () => {
-    const check = `const [, file, cache] = process.argv
-      const script = new vm.Script(fs.readFileSync(file, 'utf8'), { cachedData: fs.readFileSync(cache) })
-      script.cachedDataRejected`
-    const files = [BUNDLE, `${BUNDLE}.${process.version}-${process.arch}.cache`]
-    const { stdout } = await promisify(execFile)(process.execPath, ['-p', check, ...files], { cwd: ROOT })
-    assert.equal(stdout, 'false\n')
+    assert.notDeepEqual(readdirSync(join(place, 'dist/cli/code.cache')), [])
   })
 
   it('loads the other commands if an invalid option obscures the command name', async () => {

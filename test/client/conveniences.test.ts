@@ -99,7 +99,6 @@ describe('client conveniences', () => {
   it('still accepts test doubles without the new members', async () => {
     await client.put('double', 'd')
     const entry = (await client.get('double'))!
-    // eslint-disable-next-line @typescript-eslint/no-base-to-string -- older test doubles have no toString
     const mock: Entry = {
       ...entry,
       // Internal, so not in the published types.

@@ -164,7 +164,8 @@ describe('losing the leader', () => {
   it('blames the leader, not the forwarding node, when forwarding fails', async () => {
     const { cluster, clock, client, n1, n2, n3 } = await warmCluster(20_000)
     n1.silent = true
-    const greet = [n2, n3].map((node) => (node.forwardsSilence = true) && node)
+    const greet = [n2, n3]
+    for (const node of greet) node.forwardsSilence = true
     const put = new Outcome(client.put('k', 'v'))
     await clock.advance(5000)
     assert.ok(greet.some(({ hellos }) => hellos.some(({ forward }) => forward)))

@@ -37,7 +37,7 @@ export class MockProxy implements AsyncDisposable {
       .on('session', (session) => this.#sessions.add(session.on('error', () => {})))
       .on('stream', (stream, headers) =>
         this.#serve(
-          stream.on('error', () => {}),
+          (stream as ServerHttp2Stream).on('error', () => {}),
           headers,
         ),
       )

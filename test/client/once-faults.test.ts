@@ -8,7 +8,7 @@ type Task = (work: () => Promise<void>) => (lock: Lock) => unknown
 
 const UNAWARE: Record<string, Task> = {
   'has no parameter': (work) => () => work(),
-  // eslint-disable-next-line @typescript-eslint/no-unused-vars -- That is the case under test.
+  // oxlint-disable-next-line no-unused-vars -- That is the case under test.
   'ignores its parameter': (work) => (_lock) => work(),
   'passes its argument through a promise': (work) => (lock) => Promise.resolve(lock).then(work),
 }

@@ -3,7 +3,7 @@ import { afterEach, describe, it } from 'node:test'
 import * as otel from '@opentelemetry/api'
 import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks'
 import { type Histogram, MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics'
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-base'
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from '@opentelemetry/sdk-trace'
 import { BalsaClient, InvalidArgumentError, openTelemetry } from '../../src/index.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { FakeCluster } from './support.ts'
@@ -18,7 +18,7 @@ function startSdk() {
   const reader = new ManualReader()
   otel.context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
   otel.trace.setGlobalTracerProvider(
-    new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }),
+    new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }),
   )
   otel.metrics.setGlobalMeterProvider(new MeterProvider({ readers: [reader] }))
   return { exporter, reader }

@@ -30,7 +30,7 @@ async function serve(t: TestContext, Client: typeof builtin.BalsaClient, respond
   const requests: IncomingHttpHeaders[] = []
   const server = createServer().on('stream', (stream, headers) => {
     requests.push(headers)
-    respond(stream.on('error', () => {}).resume())
+    respond((stream as ServerHttp2Stream).on('error', () => {}).resume())
   })
   return { ...(await listen(t, Client, server)), requests, server }
 }
@@ -67,7 +67,7 @@ for (const [entry, { BalsaClient }] of [
         const server = createServer({ settings: { maxConcurrentStreams: limit } })
         let connections = 0
         server.on('connection', () => connections++)
-        server.on('stream', (stream) => {
+        server.on('stream', (stream: ServerHttp2Stream) => {
           stream.on('error', () => {}).respond({ ':status': 200, ...GRPC })
           stream.resume().write(MESSAGE)
         })

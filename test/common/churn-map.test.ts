@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { ChurnMap } from '../../src/common/churn-map.ts'
 
-it('a ChurnMap keeps the same entries and order as a Map across rebuilds', () => {
+it('a ChurnMap keeps the same entries and order as a Map across rebuilds', async () => {
   const changes = fc.array(fc.tuple(fc.boolean(), fc.nat(40)), { minLength: 600, maxLength: 1000 })
   const agrees = fc.property(changes, (all) => {
     const [churned, plain] = [new ChurnMap<number, number>(), new Map<number, number>()]
@@ -15,5 +15,5 @@ it('a ChurnMap keeps the same entries and order as a Map across rebuilds', () =>
     assert.equal(churned.size, plain.size)
     assert.deepEqual([...churned.values()], [...plain.values()])
   })
-  fc.assert(agrees, { seed: 1, numRuns: 20 })
+  await fc.assert(agrees, { seed: 1, numRuns: 20 })
 })

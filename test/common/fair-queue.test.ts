@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { FairQueue } from '../../src/common/fair-queue.ts'
 
 type Job = { readonly source: string; readonly ms: number }
@@ -48,7 +48,7 @@ describe('a fair queue', () => {
     for (let i = 0; i < 45; i++) assert.equal(run(queue).source, 'cheap')
   })
 
-  it('returns every item once, in order within each source', () => {
+  it('returns every item once, in order within each source', async () => {
     const steps = fc.array(fc.tuple(fc.nat(4), fc.option(fc.nat(4))), { maxLength: 200 })
     const property = fc.property(steps, (sequence) => {
       const queue = new FairQueue<[source: number, number: number]>()
@@ -66,6 +66,6 @@ describe('a fair queue', () => {
       assert.deepEqual(bySource([...taken, ...queue.clear()]), bySource(pushed))
       assert.equal(queue.shift(), undefined)
     })
-    fc.assert(property, { seed: 1, numRuns: 50 })
+    await fc.assert(property, { seed: 1, numRuns: 50 })
   })
 })

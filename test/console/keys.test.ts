@@ -79,7 +79,7 @@ describe("the console's key methods, on a follower", () => {
     const { entry } = await call('readKey', { key: 'many/1000', seen: 0 })
     const { revision } = await save('many/1000', '0', (entry as KeyState).modRevision)
     const { page } = await call('listKeys', { ...request, applied })
-    assert.equal((page?.rows[0] as KeyState).modRevision, revision)
+    assert.equal((page!.rows[0] as KeyState).modRevision, revision)
   })
 
   it('searches for text case-insensitively, and for bytes', async () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Level, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { applyAccessChange } from '../../src/kv/access/changes.ts'
 import { KeyRangeSet } from '../../src/kv/access/key-ranges.ts'
@@ -41,12 +41,12 @@ const WITH_ALICE = [
 ]
 
 describe('permission coverage', () => {
-  it('is the union of their ranges, for any ranges', () => {
+  it('is the union of their ranges, for any ranges', async () => {
     const letter = fc.integer({ min: 0, max: 9 })
     // An end of 10 means the end of the keyspace.
     const span = fc.tuple(letter, fc.integer({ min: 1, max: 10 })).filter(([from, to]) => from < to)
     const key = (place: number): Buffer => Buffer.of(97 + place)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(span, { maxLength: 5 }), span, (spans, [from, to]) => {
         const reach = new KeyRangeSet(
           spans.map(([first, end]) => ({

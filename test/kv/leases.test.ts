@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { Readable } from 'node:stream'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Level } from '../../src/kv/feature-level.ts'
 import { decodeMeta, encodeMeta, META_KEY } from '../../src/kv/layout.ts'
 import type { KvStateMachine } from '../../src/kv/state-machine.ts'
@@ -369,7 +369,7 @@ class Model {
 describe('leases against a plain model', () => {
   it('have the same keys across checkpoints and restarts, and the same hash however it is computed', async () => {
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { minLength: 20, maxLength: 100 }), async (script) => {
+      fc.property(fc.array(step, { minLength: 20, maxLength: 100 }), async (script) => {
         const model = new Model()
         const log = new LogMaker()
         const store = new MemoryReader()

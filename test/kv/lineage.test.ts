@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Lineage } from '../../src/kv/history/lineage.ts'
 import { bytes, inherit, readAt, Replica, succeeded } from './support.ts'
 
@@ -11,8 +11,8 @@ import { bytes, inherit, readAt, Replica, succeeded } from './support.ts'
 const generations = fc.array(fc.tuple(fc.nat(4), fc.integer({ min: 1, max: 5 })), { maxLength: 5 })
 
 describe('a lineage', () => {
-  it('knows which revisions exist, and numbers those with changes consecutively', () => {
-    fc.assert(
+  it('knows which revisions exist, and numbers those with changes consecutively', async () => {
+    await fc.assert(
       fc.property(generations, (each) => {
         let revision = 1
         const changes = [1]

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { KvStateMachine } from '../../src/kv/state-machine.ts'
 import type { ApplyResult, Expectation, KeyRecord, Operation } from '../../src/kv/types.ts'
 import { RowReader } from '../../src/kv/rows/change.ts'
@@ -91,7 +91,7 @@ class Clients {
 describe('determinism', () => {
   it('a replica that checkpoints, restarts and replays equals one that does not', async () => {
     await fc.assert(
-      fc.asyncProperty(steps, async (script) => {
+      fc.property(steps, async (script) => {
         const clients = new Clients()
         const plain = await restore(new MemoryReader(), LIMITS)
         const store = new MemoryReader()
@@ -198,7 +198,7 @@ describe('against a naive model', () => {
   it('every response, every key and the whole history match', async () => {
     const script = fc.array(fc.tuple(operation, fc.nat(9)), { minLength: 10, maxLength: 100 })
     await fc.assert(
-      fc.asyncProperty(script, async (operations) => {
+      fc.property(script, async (operations) => {
         const model = new Model()
         const log = new LogMaker()
         const store = new MemoryReader()

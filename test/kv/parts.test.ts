@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Lineage } from '../../src/kv/history/lineage.ts'
 import { AccessControl } from '../../src/kv/access/access-control.ts'
 import {
@@ -94,8 +94,8 @@ describe('the set hash', () => {
     fc.nat(9),
   )
 
-  it('is order-independent, and removal leaves no trace', () => {
-    fc.assert(
+  it('is order-independent, and removal leaves no trace', async () => {
+    await fc.assert(
       fc.property(fc.array(element), fc.array(element), (kept, gone) => {
         const one = new SetHash()
         for (const each of kept) one.add(...each)

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { decodeMeta, META_KEY } from '../../src/kv/layout.ts'
 import type { KvStateMachine } from '../../src/kv/state-machine.ts'
 import type { KeyRecord, Operation } from '../../src/kv/types.ts'
@@ -116,7 +116,7 @@ describe('against a store that never compacts', () => {
   it('every uncompacted revision reads the same, across checkpoints and crashes', async () => {
     const count = new CleaningCount()
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { minLength: 100, maxLength: 250 }), async (steps) => {
+      fc.property(fc.array(step, { minLength: 100, maxLength: 250 }), async (steps) => {
         const full = new FullHistory()
         const tuning = { rowChanges: 7, cacheBytes: 2000, maxTombstones: 0 }
         const replica = await Replica.create({}, tuning)

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Level } from '../../src/kv/feature-level.ts'
 import type { KvTuning } from '../../src/kv/limits.ts'
 import type { ApplyResult, Operation } from '../../src/kv/types.ts'
@@ -255,7 +255,7 @@ describe('a quota', () => {
         return [live.length, live.reduce((sum, name) => sum + name.length + replica.value(name)!.length, 0)]
       })
     let rejections = 0
-    const property = fc.asyncProperty(transactions, async (all) => {
+    const property = fc.property(transactions, async (all) => {
       const limited = await withQuotas(quotas)
       const accepted: Operation[] = []
       let free = await withQuotas({})

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { KvStateMachine } from '../../src/kv/state-machine.ts'
 import type { KeyRecord, Operation } from '../../src/kv/types.ts'
 import { type RangeQuery, type ReadExtras, WHOLE_RANGE } from '../../src/wire/keys/range.ts'
@@ -109,7 +109,7 @@ describe('ranges against a sorted list', () => {
     let past = 0
     let listed = 0
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(step, { minLength: 20, maxLength: 100 }),
         fc.array(query, { minLength: 10, maxLength: 10 }),
         async (steps, queries) => {
@@ -258,7 +258,7 @@ describe('counting many keys at an older revision', () => {
       assert.equal(!('code' in all) && all.rest.count, keys.size)
     }
     const runs = fc.tuple(fc.noBias(fc.nat(size)), fc.constantFrom(1, 20, 350, 900), fc.nat(2))
-    for (const [first, length, kind] of fc.sample(runs, { seed: 57, numRuns: 120 })) {
+    for (const [first, length, kind] of await fc.sample(runs, { seed: 57, numRuns: 120 })) {
       for (let key = first; key < first + length; key++) {
         if (kind > 0) {
           keys.add(key)

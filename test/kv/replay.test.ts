@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { KvStateMachine } from '../../src/kv/state-machine.ts'
 import type { ApplyResult, ChangeRead, KeyEntry, Operation } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
@@ -167,7 +167,7 @@ describe('a replay', () => {
     })
     const tuning = { rowChanges: 3, maxTombstones: 0, workPerTurn: 2 }
     const accepted = new Set<number>()
-    const property = fc.asyncProperty(fc.array(step, { minLength: 40, maxLength: 60 }), async (steps) => {
+    const property = fc.property(fc.array(step, { minLength: 40, maxLength: 60 }), async (steps) => {
       const steady = await standby()
       const { machine, log } = steady
       const live = machine.changesFrom(2)!

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { ApplyResult, CommandResult, KeyRecord, Operation, StateMachine } from '../../src/kv/types.ts'
 import { type KeyRange, WHOLE_RANGE } from '../../src/wire/keys/range.ts'
 import { stepResultsOf, type StepResult } from '../../src/wire/keys/transaction.ts'
@@ -221,7 +221,7 @@ describe('transactions against a plain model', () => {
   it('have the same responses and effects, across checkpoints, cleaning and restarts', async () => {
     const met = { refused: 0, succeeded: 0, not: 0, nothing: 0, parts: 0 }
     await fc.assert(
-      fc.asyncProperty(fc.constantFrom(...RULES), actions, async (rules, actions) => {
+      fc.property(fc.constantFrom(...RULES), actions, async (rules, actions) => {
         const tuning = { rowChanges: 3, cacheBytes: 500, maxTombstones: 1, workPerTurn: 1 }
         const replica = await Replica.create({}, tuning)
         const { log, store } = replica

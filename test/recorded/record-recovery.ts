@@ -26,7 +26,7 @@ import { grantLease } from './small-cluster.ts'
 // is missing, and replaces nothing.
 //
 //     git worktree add ../old COMMIT && (cd ../old && npm ci && npm run build)
-//     node --import ./scripts/lib/erase-types.mjs test/recorded/record-recovery.ts ../old COMMIT
+//     node --import ./scripts/lib/preload.mjs test/recorded/record-recovery.ts ../old COMMIT
 
 const [folder, commit] = process.argv.slice(2)
 if (folder === undefined || commit === undefined) throw new Error('usage: record-recovery.ts FOLDER COMMIT')

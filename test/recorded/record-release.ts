@@ -14,7 +14,7 @@ import { grantLease, openSession, putOnce } from './small-cluster.ts'
 // commit the output:
 //
 //     git worktree add ../old RELEASE && (cd ../old && npm ci && npm run build)
-//     node --import ./scripts/lib/erase-types.mjs test/recorded/record-release.ts ../old FORMAT
+//     node --import ./scripts/lib/preload.mjs test/recorded/record-release.ts ../old FORMAT
 //
 // FORMAT is the release's data directory version. Existing recordings are never overwritten.
 

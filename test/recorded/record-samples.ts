@@ -1,7 +1,13 @@
 // The part of `record-recovery.ts` that records tokens, jobs, undo files and a client's stream, for `samples.test.ts`.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { connect, createServer, type Http2Stream, type ServerHttp2Session } from 'node:http2'
+import {
+  connect,
+  createServer,
+  type Http2Stream,
+  type ServerHttp2Session,
+  type ServerHttp2Stream,
+} from 'node:http2'
 import type { AddressInfo } from 'node:net'
 import type { BalsaClient, JobInfo } from '../../src/index.ts'
 import { exchangeMethod } from '../../src/wire/services.ts'
@@ -144,7 +150,7 @@ class StreamTap implements Disposable {
   readonly #sessions: ServerHttp2Session[] = []
   readonly #server = createServer()
     .on('session', (session) => this.#sessions.push(session))
-    .on('stream', (near, headers) => {
+    .on('stream', (near: ServerHttp2Stream, headers) => {
       near.on('error', () => {})
       if (headers[':path'] !== exchangeMethod.path) return near.close()
       const session = connect(`http://127.0.0.1:${this.port}`)

@@ -7,7 +7,7 @@ import { fill } from './small-cluster.ts'
 
 // Records a data directory and a backup in the newest format, for `data-directory.test.ts`:
 //
-//     node --import ./scripts/lib/erase-types.mjs test/recorded/record.ts
+//     node --import ./scripts/lib/preload.mjs test/recorded/record.ts
 //
 // Run it once for each new format, and commit the output. Existing recordings are never overwritten.
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { createPublicKey, type JsonWebKey } from 'node:crypto'
+import { createPublicKey } from 'node:crypto'
 import { describe, it } from 'node:test'
 import { SignJWT, UnsecuredJWT } from 'jose'
 import { pino } from 'pino'
@@ -82,7 +82,7 @@ describe("an issuer's token", { concurrency: true }, () => {
     const verifier = new Verifier(provider, { jwks: JSON.stringify({ keys: [provider.publicKey] }) })
     const now = Math.floor(Date.now() / 1000)
     const { kid } = provider.publicKey
-    const pem = createPublicKey({ key: provider.publicKey as JsonWebKey, format: 'jwk' }).export({
+    const pem = createPublicKey({ key: provider.publicKey, format: 'jwk' }).export({
       type: 'spki',
       format: 'pem',
     })

@@ -1,27 +1,44 @@
 import assert from 'node:assert/strict'
-import { execSync } from 'node:child_process'
+import { execSync, spawnSync } from 'node:child_process'
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { beforeEach, describe, it } from 'node:test'
 import { nodeProblem } from '../../scripts/bootstrap.mjs'
 import { prepare } from '../../scripts/lib/packages.mjs'
 import { buildProblem, hashOfSources, installProblem } from '../../scripts/lib/setup.mjs'
+import { nodeProblem as commandProblem } from '../../src/cli/node-version.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
-describe('the Node version', () => {
-  it('is accepted from the minimum in package.json upward', () => {
-    for (const version of ['20.19.0', '20.20.2', '22.0.0', '24.1.0', '100.0.0']) {
-      assert.equal(nodeProblem(version, '>=20.19'), undefined, version)
-    }
-  })
+describe('the version of Node.js', () => {
+  const manifest = readFileSync(new URL('../../package.json', import.meta.url), 'utf8')
+  const engines = (JSON.parse(manifest) as { engines: { node: string } }).engines.node
+  const [major, minor] = engines.match(/\d+/g)!.map(Number) as [number, number]
 
-  it('is rejected with a message below the minimum', () => {
-    for (const version of ['20.18.3', '18.20.0', '16.20.2', '0.12.0']) {
-      const problem = nodeProblem(version, '>=20.19') ?? ''
-      assert.match(problem, /needs Node 20\.19 or newer/)
-      assert.ok(problem.includes(version))
-      assert.match(problem, /nodejs\.org/)
-    }
+  for (const [name, problemOf] of [
+    ['npm start', (version: string) => nodeProblem(version, engines)],
+    ['the command', commandProblem],
+  ] as const) {
+    it(`is accepted by ${name} from the minimum in package.json upward`, () => {
+      for (const version of [`${major}.${minor}.0`, `${major}.100.2`, `${major + 1}.0.0`, '100.0.0'])
+        assert.equal(problemOf(version), undefined, version)
+    })
+
+    it(`is rejected by ${name} with one sentence below the minimum`, () => {
+      for (const version of [`${major}.${minor - 1}.9`, `${major}.2.0`, `${major - 1}.99.0`, '0.12.0'])
+        assert.equal(
+          problemOf(version),
+          `Balsa needs Node.js ${major}.${minor} or later, but this is ${version} (${process.execPath}): install it from https://nodejs.org/en/download.`,
+        )
+    })
+  }
+
+  it('is checked before the command loads anything else', () => {
+    const pretend = 'data:text/javascript,Object.defineProperty(process.versions,"node",{value:"1.0.0"})'
+    const main = join(import.meta.dirname, '../../dist/cli/main.js')
+    const { status, stderr } = spawnSync(process.execPath, ['--import', pretend, main, '--version'], {
+      encoding: 'utf8',
+    })
+    assert.deepEqual([status, stderr], [1, `${commandProblem('1.0.0')}\n`])
   })
 })
 
@@ -51,6 +68,12 @@ describe('a clone', () => {
   })
 
   it('needs nothing after a manual install', () => assert.equal(installProblem(root), undefined))
+
+  it('needs no build of a package for another C library', () => {
+    const musl = { version: '1.0.0', optional: true, os: [process.platform], libc: ['musl'] }
+    write('package-lock.json', { packages: { 'node_modules/one': one, 'node_modules/musl': musl } })
+    assert.equal(installProblem(root), undefined)
+  })
 
   it('has nothing installed', () => {
     rmSync(join(root, 'node_modules'), { recursive: true })

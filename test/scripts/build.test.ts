@@ -32,7 +32,7 @@ describe('the build', () => {
       /\.c?js$/.test(file),
     )
     const importsPackage =
-      /(?:from |import\(|(?<!\[)require\()['"](?:@opentelemetry\/|@aws-sdk\/|@smithy\/|@peculiar\/|age-encryption|https-proxy-agent|jose|prom-client|aws4fetch|fast-xml-parser)/
+      /(?:from |import\(|(?<!\[)require\()['"](?:@opentelemetry\/|@aws-sdk\/|@smithy\/|@peculiar\/|age-encryption|https-proxy-agent|jose|@prometheus-io\/|aws4fetch|fast-xml-parser)/
     assert.deepEqual(
       files.filter((file) => importsPackage.test(readFileSync(join(DIST, file), 'utf8'))),
       [],

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { PackedRows } from '../../src/storage/leveldb/packed-rows.ts'
 
 const change = fc.record({
@@ -10,8 +10,8 @@ const change = fc.record({
 })
 
 describe('packed rows', () => {
-  it('are the newest versions in the order of their keys, however the changes arrive', () =>
-    fc.assert(
+  it('are the newest versions in the order of their keys, however the changes arrive', async () =>
+    await fc.assert(
       fc.property(fc.array(change, { maxLength: 60, size: 'max' }), (arrivals) => {
         const changes = arrivals.map(({ key, valueBytes, rank }, i) => ({
           key: Buffer.from(key),

@@ -1,4 +1,4 @@
-import { createRequire, type LoadFnOutput, type LoadHook } from 'node:module'
+import { createRequire, type LoadFnOutput, type LoadHookSync } from 'node:module'
 import type * as TypeScript from 'typescript'
 
 const ts = createRequire(import.meta.url)('typescript') as typeof TypeScript
@@ -9,10 +9,10 @@ const SOURCE = new URL('../../src/', import.meta.url).href
 const REWORDED = /^(api\/balsa|backup\/archive|client|kv\/access|replica\/refusals|requests|rpc)/
 
 /** A module hook that rewords messages, by joining their words with underscores. */
-export const load: LoadHook = (url, context, nextLoad) => {
+export const load: LoadHookSync = (url, context, nextLoad) => {
   const loaded = nextLoad(url, context)
   if (!url.startsWith(SOURCE) || !REWORDED.test(url.slice(SOURCE.length))) return loaded
-  return loaded instanceof Promise ? loaded.then((it) => reword(url, it)) : reword(url, loaded)
+  return reword(url, loaded)
 }
 
 function reword(url: string, loaded: LoadFnOutput): LoadFnOutput {

@@ -57,6 +57,40 @@ describe('OTEL_ variables', () => {
     assert.equal(warnings.length, 4)
   })
 
+  it('choose the sampler', () => {
+    for (const [name, ratio, followsParent] of [
+      ['', 1, true],
+      ['always_on', 1, false],
+      ['always_off', 0, false],
+      ['traceidratio', 0.25, false],
+      ['parentbased_always_on', 1, true],
+      ['parentbased_always_off', 0, true],
+      ['parentbased_traceidratio', 0.25, true],
+    ] as const) {
+      const { settings } = read({ OTEL_TRACES_SAMPLER: name, OTEL_TRACES_SAMPLER_ARG: '0.25' })
+      assert.deepEqual(settings?.sampling, { ratio, followsParent }, name)
+    }
+  })
+
+  it('set the batches and the limits of spans', () => {
+    const { settings } = read({
+      OTEL_BSP_SCHEDULE_DELAY: '0',
+      OTEL_BSP_EXPORT_TIMEOUT: '0',
+      OTEL_BSP_MAX_QUEUE_SIZE: '30',
+      OTEL_BSP_MAX_EXPORT_BATCH_SIZE: '20',
+      OTEL_ATTRIBUTE_COUNT_LIMIT: '5',
+      OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT: '0',
+      OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT: '8',
+    })
+    assert.deepEqual(settings?.batching, {
+      scheduledDelayMillis: 0,
+      exportTimeoutMillis: 2 ** 31 - 1,
+      maxQueueSize: 30,
+      maxExportBatchSize: 20,
+    })
+    assert.deepEqual(settings?.spanLimits, { attributeCountLimit: 0, attributeValueLengthLimit: 8 })
+  })
+
   it('leave tracing off without a usable destination', () => {
     for (const [name, value, warns] of [
       ['OTEL_EXPORTER_OTLP_ENDPOINT', '', false],

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { IntervalTree, keyOf } from '../../src/watch/interval-tree.ts'
 import { keyAfter, type KeyRange, prefixEnd } from '../../src/wire/keys/range.ts'
 
@@ -16,8 +16,8 @@ function isWithin(key: Uint8Array, { from, to }: KeyRange): boolean {
 }
 
 describe('interests', () => {
-  it('are found for exactly the keys in their ranges', () => {
-    fc.assert(
+  it('are found for exactly the keys in their ranges', async () => {
+    await fc.assert(
       fc.property(fc.array(range), fc.array(fc.nat(20)), fc.array(bytes), (ranges, removed, keys) => {
         const interests = new IntervalTree<{ range: (typeof ranges)[number] }>()
         const all = new Set(ranges.map((each) => ({ range: each })))

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { StateMachine } from '../../src/kv/types.ts'
 import type { EventFormat } from '../../src/watch/events.ts'
 import {
@@ -585,7 +585,7 @@ describe('watches', () => {
       fc.record({ rare: fc.constantFrom('close', 'compact', 'tick', 'tick'), which: fc.nat() }),
     )
     const scenario = fc.array(action, { minLength: 30, maxLength: 70 })
-    const property = fc.asyncProperty(scenario, async (actions) => {
+    const property = fc.property(scenario, async (actions) => {
       const setting = await Fixture.create()
       const { clock } = setting
       // Time advances on every clock read, so that work is interrupted at every opportunity.

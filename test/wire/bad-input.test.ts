@@ -4,7 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { DamagedDataError } from '../../src/common/errors.ts'
 import { decodeMeta, META_KEY, sealedRecord } from '../../src/kv/layout.ts'
 import { decodeChecked } from '../../src/storage/checked-file.ts'
@@ -80,13 +80,13 @@ const hex = (text: string): Buffer => Buffer.from(text.replaceAll(' ', ''), 'hex
 
 describe('bytes from the network and from files', () => {
   for (const decoder of DECODERS) {
-    it(`${decoder.name} accepts or rejects them`, () => {
+    it(`${decoder.name} accepts or rejects them`, async () => {
       for (const bytes of decoder.valid) decoder.decode(bytes)
       const bad = fc.oneof(
         { weight: 9, arbitrary: mutated(decoder.valid) },
         { weight: 1, arbitrary: fc.uint8Array({ maxLength: 60 }) },
       )
-      fc.assert(
+      await fc.assert(
         fc.property(bad, (bytes) => void survives(decoder, bytes)),
         SEARCH,
       )
@@ -98,7 +98,7 @@ describe('bytes from the network and from files', () => {
     const meta = decodeSnapshotMeta(head.meta)
     const body = chunks[0]!.subarray(0, -5)
     await fc.assert(
-      fc.asyncProperty(mutated([body]), async (wrong) => {
+      fc.property(mutated([body]), async (wrong) => {
         const builder = new StateBuilder(meta, nullDestination())
         try {
           await builder.add(chained(wrong, meta))

@@ -1,5 +1,5 @@
 import { describe } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { statusResponse } from '../../src/wire/admin/cluster.ts'
 import { configurationCodec } from '../../src/wire/log/configuration.ts'
 import {

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { EncodedEntries } from '../../src/wire/keys/reads.ts'
 import { rangeResponse } from '../../src/wire/unary/reads.ts'
 import { keyEntry } from './values.ts'
 
 describe('incrementally encoded entries', () => {
-  it('match an encoded list on the wire, and can be decoded', () => {
-    fc.assert(
+  it('match an encoded list on the wire, and can be decoded', async () => {
+    await fc.assert(
       fc.property(fc.array(keyEntry, { maxLength: 20 }), (entries) => {
         const encoded = new EncodedEntries(Infinity)
         for (const { key, value, createRevision, modRevision, version, lease } of entries)

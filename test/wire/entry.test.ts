@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { crc32 } from 'node:zlib'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { EntryKind, LOG_START, type LogEntry, type Proposal } from '../../src/raft/types.ts'
 import {
   ChecksumError,
@@ -46,8 +46,8 @@ describe('sealing', () => {
     assert.equal(second!.checksum, crc32(Buffer.from('080310021801' + '22016b', 'hex'), first!.checksum))
   })
 
-  it('produces a LogRecord that any protobuf implementation can read, and decodes what one writes', () => {
-    fc.assert(
+  it('produces a LogRecord that any protobuf implementation can read, and decodes what one writes', async () => {
+    await fc.assert(
       fc.property(position, proposals, (previous, proposals) => {
         const entries = sealEntries(previous, previous.term, proposals)
         const fields = entries.map(({ index, term, kind, data, checksum }) => ({

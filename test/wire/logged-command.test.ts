@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import {
   commandSize,
   encodeCommand,
@@ -14,10 +14,10 @@ import { command } from './values.ts'
 const UNKNOWN_FIELD = Buffer.of(0xf8, 0x7f, 1)
 
 describe('a logged command', () => {
-  it('has its tag, user and address, and no unknown fields', () => {
+  it('has its tag, user and address, and no unknown fields', async () => {
     const text = fc.constantFrom(undefined, '', 'root', '€'.repeat(50))
     const tags = fc.constantFrom(undefined, { term: 1, origin: 2 ** 40, sequence: 3 })
-    const cases = fc.sample(fc.tuple(command, text, text, tags), { seed: 1, numRuns: 200 })
+    const cases = await fc.sample(fc.tuple(command, text, text, tags), { seed: 1, numRuns: 200 })
     for (const [write, user, address, tag] of cases) {
       const encoded = encodeCommand(write)
       const audited = withAddress(withUser(encoded, user), address)

@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Reader, WireError, WireType, Writer } from '../../src/wire/encoding/protobuf.ts'
 
 /** A field of an encoded message. Content that could be a nested message has its own fields. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { loadProtos } from '../../src/wire/proto.ts'
 import { WireError } from '../../src/wire/encoding/protobuf.ts'
 
@@ -80,8 +80,8 @@ export function testContract<T>(contract: Contract<T>): void {
   const { message, arbitrary, encode, decode, plain } = contract
   const oracle = oracleOf(message)
 
-  it(`${message}: encodes what any protobuf implementation can read`, () => {
-    fc.assert(
+  it(`${message}: encodes what any protobuf implementation can read`, async () => {
+    await fc.assert(
       fc.property(arbitrary, (value) => {
         const theirs = oracle.deserialize(oracle.serialize(plain(value)))
         assert.deepEqual(normal(oracle.deserialize(encode(value))), normal(theirs))
@@ -90,8 +90,8 @@ export function testContract<T>(contract: Contract<T>): void {
     )
   })
 
-  it(`${message}: decodes what any protobuf implementation encodes`, () => {
-    fc.assert(
+  it(`${message}: decodes what any protobuf implementation encodes`, async () => {
+    await fc.assert(
       fc.property(arbitrary, (value) => {
         assert.deepEqual(normal(decode(oracle.serialize(plain(value)))), normal(value))
         assert.deepEqual(normal(decode(encode(value))), normal(value))
@@ -100,8 +100,8 @@ export function testContract<T>(contract: Contract<T>): void {
     )
   })
 
-  it(`${message}: truncated or modified bytes yield only a WireError or a value`, () => {
-    fc.assert(
+  it(`${message}: truncated or modified bytes yield only a WireError or a value`, async () => {
+    await fc.assert(
       fc.property(arbitrary, fc.nat(), fc.nat(), fc.integer({ min: 1, max: 255 }), (value, cut, at, flip) => {
         const whole = Buffer.from(encode(value))
         survives(decode, whole.subarray(0, cut % (whole.length + 1)))
@@ -112,15 +112,15 @@ export function testContract<T>(contract: Contract<T>): void {
     )
   })
 
-  it(`${message}: garbage yields only a WireError or a value`, () => {
-    fc.assert(
+  it(`${message}: garbage yields only a WireError or a value`, async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 60 }), (garbage) => survives(decode, garbage)),
       { ...RUNS, numRuns: 500 },
     )
   })
 
-  it(`${message}: unknown fields are skipped`, () => {
-    fc.assert(
+  it(`${message}: unknown fields are skipped`, async () => {
+    await fc.assert(
       fc.property(arbitrary, (value) => {
         assert.deepEqual(
           normal(decode(Buffer.concat([UNKNOWN_FIELDS, encode(value), UNKNOWN_FIELDS]))),
@@ -131,8 +131,8 @@ export function testContract<T>(contract: Contract<T>): void {
     )
   })
 
-  it(`${message}: every uint64 accepts 2^53 − 1 and rejects 2^53`, () => {
-    const samples = fc.sample(contract.freeNumbers ?? arbitrary, { ...RUNS, numRuns: 30 }).map(plain)
+  it(`${message}: every uint64 accepts 2^53 − 1 and rejects 2^53`, async () => {
+    const samples = (await fc.sample(contract.freeNumbers ?? arbitrary, { ...RUNS, numRuns: 30 })).map(plain)
     let tried = 0
     for (const sample of samples) {
       for (const path of numberPaths(sample)) {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import {
   NO_BYTES,
   Reader,
@@ -26,8 +26,8 @@ describe('varints', () => {
     }
   })
 
-  it('round-trip', () => {
-    fc.assert(
+  it('round-trip', async () => {
+    await fc.assert(
       fc.property(uint, (value) => {
         const writer = new Writer(0)
         writer.varint(value)
@@ -120,8 +120,8 @@ describe('the writer', () => {
 })
 
 describe('the reader', () => {
-  it('round-trips strings', () => {
-    fc.assert(
+  it('round-trips strings', async () => {
+    await fc.assert(
       fc.property(text, (value) => {
         const writer = new Writer(0)
         writer.string(1, value)

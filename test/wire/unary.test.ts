@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { watchRequest, watchResponse } from '../../src/wire/keys/watch.ts'
 import { WireError } from '../../src/wire/encoding/protobuf.ts'
 import type { Consistency } from '../../src/wire/keys/reads.ts'

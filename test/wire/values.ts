@@ -1,4 +1,4 @@
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { EntryKind, type LogPosition, type NodeId, type Proposal } from '../../src/raft/types.ts'
 import type { Message } from '../../src/raft/messages.ts'
 import type { Configuration } from '../../src/raft/configuration.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { EntryKind } from '../../src/raft/types.ts'
 import { concatParts } from '../../src/rpc/message-framing.ts'
 import { Writer } from '../../src/wire/encoding/protobuf.ts'
@@ -18,18 +18,18 @@ import { decodePeerFrame, encodeVectoredFrame } from '../../src/wire/peers/messa
 const value = fc
   .tuple(fc.constantFrom(0, 1, 126, SHARED_BYTES - 1, SHARED_BYTES, 16_381, 70_000), fc.nat())
   .map(([length, fill]) => Buffer.alloc(length, `${fill},`))
-const VALUE_LISTS = fc.sample(fc.array(value, { minLength: 1, maxLength: 5 }), { seed: 1, numRuns: 40 })
+const VALUE_LISTS = await fc.sample(fc.array(value, { minLength: 1, maxLength: 5 }), { seed: 1, numRuns: 40 })
 
 function assertShares(parts: readonly Uint8Array[], values: readonly Uint8Array[]): void {
   for (const each of values) assert.equal(parts.includes(each), each.length >= SHARED_BYTES)
 }
 
 describe('vectored messages', () => {
-  it('have the bytes that a Writer writes, however they are nested', () => {
+  it('have the bytes that a Writer writes, however they are nested', async () => {
     const scripts = fc.array(fc.oneof(value, fc.constantFrom('begin' as const, 'end' as const)), {
       minLength: 6,
     })
-    for (const steps of fc.sample(scripts, { seed: 1, numRuns: 200 })) {
+    for (const steps of await fc.sample(scripts, { seed: 1, numRuns: 200 })) {
       const [plain, vectored] = [new Writer(0), new VectorWriter(0)]
       for (const writer of [plain, vectored]) {
         const starts: number[] = []

@@ -9,7 +9,7 @@ import { setFlagsFromString } from 'node:v8'
  */
 export const runMicrotasks: () => void = (() => {
   setFlagsFromString('--allow-natives-syntax')
-  // eslint-disable-next-line @typescript-eslint/no-implied-eval -- V8 intrinsics cannot appear in a source file
+  // oxlint-disable-next-line typescript/no-implied-eval -- V8 intrinsics cannot appear in a source file
   return new Function('%PerformMicrotaskCheckpoint()') as () => void
 })()
 

@@ -6,7 +6,7 @@ export interface Listing<Item> extends AsyncIterable<Item> {
    * It is always present, as `() => Promise<Item[]>`. It is declared as optional so that any async iterable can stand in
    * for a listing, and as `any` so that it can be called without a check.
    */
-  // eslint-disable-next-line @typescript-eslint/no-explicit-any
+  // oxlint-disable-next-line typescript/no-explicit-any
   readonly toArray?: any
 }
 

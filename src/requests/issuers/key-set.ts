@@ -1,4 +1,4 @@
-import { createPublicKey, type JsonWebKey } from 'node:crypto'
+import { createPublicKey } from 'node:crypto'
 import type { JWK } from 'jose'
 
 /** SPIFFE has its own name for the use of a key that signs tokens. */
@@ -33,7 +33,7 @@ export function includesKey(keys: readonly JWK[], { crv, n, e, x, y }: JWK): boo
 function isIntact(key: JWK | null): key is JWK {
   if (typeof key?.kty !== 'string') return false
   try {
-    if (KEY_TYPES.has(key.kty)) createPublicKey({ key: key as JsonWebKey, format: 'jwk' })
+    if (KEY_TYPES.has(key.kty)) createPublicKey({ key, format: 'jwk' })
     return true
   } catch {
     return false

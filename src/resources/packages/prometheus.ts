@@ -1,1 +1,1 @@
-export { Registry } from 'prom-client'
+export { Registry } from '@prometheus-io/client'

@@ -10,11 +10,14 @@ import {
   resourceFromAttributes,
 } from '@opentelemetry/resources'
 import {
-  BasicTracerProvider,
   BatchSpanProcessor,
+  ParentBasedSampler,
   type ReadableSpan,
+  type Sampler,
   type SpanExporter,
-} from '@opentelemetry/sdk-trace-base'
+  TraceIdRatioBasedSampler,
+  TracerProvider,
+} from '@opentelemetry/sdk-trace'
 import { hostname } from 'node:os'
 import type { Logger } from 'pino'
 import { waitAtMost, systemClock } from '../../common/clock.ts'
@@ -85,7 +88,7 @@ export async function startOpenTelemetry(
   const exportFailed = logDiagnostics(settings, logger)
   const exporter: SpanExporter = new OTLPTraceExporter(await exporterOptions(settings))
   const configured = detectResources({ detectors: [envDetector] })
-  const processor = new BatchSpanProcessor({
+  const withResource: SpanExporter = {
     export(spans, done) {
       // A provider's resource is fixed, but the cluster's identity is not known at startup.
       const resource = { value: resourceOf(node).merge(configured) }
@@ -98,8 +101,18 @@ export async function startOpenTelemetry(
       )
     },
     shutdown: () => exporter.shutdown(),
+  }
+  const provider = new TracerProvider({
+    sampler: samplerOf(settings.sampling),
+    spanLimits: settings.spanLimits,
+    spanProcessors: [new BatchSpanProcessor({ ...settings.batching, exporter: withResource })],
   })
-  return new OpenTelemetryTracer(new BasicTracerProvider({ spanProcessors: [processor] }), settings, node)
+  return new OpenTelemetryTracer(provider, settings, node)
+}
+
+function samplerOf({ ratio, followsParent }: TracingSettings['sampling']): Sampler {
+  const root = new TraceIdRatioBasedSampler(ratio)
+  return followsParent ? new ParentBasedSampler({ root }) : root
 }
 
 async function exporterOptions({ protocol, tls }: TracingSettings): Promise<object> {
@@ -170,7 +183,7 @@ function describe(detail: unknown): string {
 }
 
 class OpenTelemetryTracer implements Tracer {
-  readonly #provider: BasicTracerProvider
+  readonly #provider: TracerProvider
   readonly #tracer: otel.Tracer
   readonly #node: TracedNode
   readonly #propagators: readonly string[]
@@ -182,7 +195,7 @@ class OpenTelemetryTracer implements Tracer {
    */
   #traced = { second: 0, roots: 0, children: 0 }
 
-  constructor(provider: BasicTracerProvider, { propagators }: TracingSettings, node: TracedNode) {
+  constructor(provider: TracerProvider, { propagators }: TracingSettings, node: TracedNode) {
     this.#provider = provider
     this.#tracer = provider.getTracer('balsa', node.version)
     this.#node = node

@@ -8,6 +8,18 @@ export interface TracingSettings {
   readonly protocol: Protocol
   readonly propagators: readonly string[]
   readonly logLevel: string
+  /** `ratio` is the share of traces to record, unless `followsParent` leaves that to a caller that sends a trace context. */
+  readonly sampling: { readonly ratio: number; readonly followsParent: boolean }
+  /** These two have the SDK's names. Undefined stands for its default. */
+  readonly batching: Readonly<
+    Record<
+      'scheduledDelayMillis' | 'exportTimeoutMillis' | 'maxQueueSize' | 'maxExportBatchSize',
+      number | undefined
+    >
+  >
+  readonly spanLimits: Readonly<
+    Record<'attributeCountLimit' | 'attributeValueLengthLimit', number | undefined>
+  >
   /** Texts that must never be logged. */
   readonly secrets: readonly string[]
   /** Undefined without TLS, or without files for it. The SDK would pass the files to OpenSSL as they were saved. */
@@ -19,6 +31,7 @@ export type TlsFiles = Readonly<Record<'ca' | 'cert' | 'key', Buffer | undefined
 const PROTOCOLS: readonly Protocol[] = ['http/protobuf', 'http/json', 'grpc']
 const PROPAGATORS = ['tracecontext', 'baggage', 'b3', 'b3multi', 'none']
 const SAMPLERS = ['always_on', 'always_off', 'traceidratio'].flatMap((name) => [name, `parentbased_${name}`])
+const DEFAULT_SAMPLER = 'parentbased_always_on'
 const LOG_LEVELS = ['none', 'error', 'warn', 'info', 'debug', 'verbose', 'all']
 const BOOLEANS = ['true', 'false']
 const PEM_OPTIONS = ['CERTIFICATE', 'CLIENT_CERTIFICATE', 'CLIENT_KEY']
@@ -29,23 +42,6 @@ const OTHER_EXPORTERS = ['zipkin', 'jaeger', 'console', 'logging', 'otlp/stdout'
 /** The longest delay that a timer accepts, in milliseconds. */
 const MAX_INTEGER = 2 ** 31 - 1
 
-/** The integer variables, and their minimums. */
-const INTEGERS = Object.freeze({
-  OTEL_BSP_SCHEDULE_DELAY: 0,
-  OTEL_BSP_MAX_QUEUE_SIZE: 1,
-  OTEL_BSP_MAX_EXPORT_BATCH_SIZE: 1,
-  OTEL_ATTRIBUTE_COUNT_LIMIT: 0,
-  OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT: 1,
-  OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT: 0,
-  OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT: 1,
-  OTEL_SPAN_EVENT_COUNT_LIMIT: 0,
-  OTEL_SPAN_LINK_COUNT_LIMIT: 0,
-  OTEL_EVENT_ATTRIBUTE_COUNT_LIMIT: 0,
-  OTEL_LINK_ATTRIBUTE_COUNT_LIMIT: 0,
-  OTEL_SPAN_ATTRIBUTE_PER_EVENT_COUNT_LIMIT: 0,
-  OTEL_SPAN_ATTRIBUTE_PER_LINK_COUNT_LIMIT: 0,
-})
-
 /** Redacting shorter values, such as a tenant number, would garble addresses and status codes. */
 const MIN_SECRET_LENGTH = 4
 
@@ -54,8 +50,8 @@ const MAX_ATTRIBUTE_LENGTH = 255
 
 /**
  * Checks the `OTEL_…` variables as the specification says: names of options are case-insensitive, an empty value counts
- * as unset, and a value that is not understood causes a warning and is ignored. The SDK does this only in part, and
- * reads the environment itself, so `env` is rewritten to what was understood.
+ * as unset, and a value that is not understood causes a warning and is ignored. The exporters do this only in part,
+ * and read the environment themselves, so `env` is rewritten to what was understood.
  *
  * @returns undefined if tracing is off
  */
@@ -86,15 +82,7 @@ export function readOtelVariables(
     secrets.push(url.password, url.search.slice(1))
   }
 
-  if (variables.choice('OTEL_TRACES_SAMPLER', SAMPLERS, 'parentbased_always_on')?.endsWith('ratio')) {
-    const isRatio = (text: string): boolean => Number(text) >= 0 && Number(text) <= 1
-    env.OTEL_TRACES_SAMPLER_ARG =
-      variables.check('OTEL_TRACES_SAMPLER_ARG', 'a number from 0 to 1', isRatio, '1') ?? '1'
-  }
-  for (const [name, min] of Object.entries(INTEGERS)) variables.integer(name, min)
-  // A timeout of 0 means no limit, but not to the SDK.
-  for (const name of ['OTEL_BSP_EXPORT_TIMEOUT', ...otlp('TIMEOUT')])
-    if (variables.integer(name, 0) === 0) env[name] = String(MAX_INTEGER)
+  for (const name of otlp('TIMEOUT')) variables.timeout(name)
   for (const name of otlp('COMPRESSION')) variables.choice(name, ['gzip', 'none'])
   for (const name of otlp('INSECURE')) variables.choice(name, BOOLEANS)
   for (const name of PEM_OPTIONS.flatMap(otlp))
@@ -115,9 +103,36 @@ export function readOtelVariables(
     protocol,
     propagators: variables.list('OTEL_PROPAGATORS', PROPAGATORS) ?? ['tracecontext', 'baggage'],
     logLevel: variables.choice('OTEL_LOG_LEVEL', LOG_LEVELS) ?? 'warn',
+    sampling: samplingOf(variables),
+    batching: {
+      scheduledDelayMillis: variables.integer('OTEL_BSP_SCHEDULE_DELAY', 0),
+      exportTimeoutMillis: variables.timeout('OTEL_BSP_EXPORT_TIMEOUT'),
+      maxQueueSize: variables.integer('OTEL_BSP_MAX_QUEUE_SIZE', 1),
+      maxExportBatchSize: variables.integer('OTEL_BSP_MAX_EXPORT_BATCH_SIZE', 1),
+    },
+    // A node's spans have no events or links to limit.
+    spanLimits: {
+      attributeCountLimit: attributeLimit(variables, 'COUNT', 0),
+      attributeValueLengthLimit: attributeLimit(variables, 'VALUE_LENGTH', 1),
+    },
     secrets: secrets.filter(({ length }) => length >= MIN_SECRET_LENGTH),
     tls: tlsFilesOf(variables),
   }
+}
+
+function samplingOf(variables: Variables): TracingSettings['sampling'] {
+  const name = variables.choice('OTEL_TRACES_SAMPLER', SAMPLERS, DEFAULT_SAMPLER) ?? DEFAULT_SAMPLER
+  const followsParent = name.startsWith('parentbased_')
+  if (!name.endsWith('ratio')) return { ratio: name.endsWith('_on') ? 1 : 0, followsParent }
+  const isRatio = (text: string): boolean => Number(text) >= 0 && Number(text) <= 1
+  const ratio = variables.check('OTEL_TRACES_SAMPLER_ARG', 'a number from 0 to 1', isRatio, '1')
+  return { ratio: Number(ratio ?? 1), followsParent }
+}
+
+/** The limit for spans takes precedence over the general one. */
+function attributeLimit(variables: Variables, kind: string, min: number): number | undefined {
+  const general = variables.integer(`OTEL_ATTRIBUTE_${kind}_LIMIT`, min)
+  return variables.integer(`OTEL_SPAN_ATTRIBUTE_${kind}_LIMIT`, min) ?? general
 }
 
 function tlsFilesOf(variables: Variables): TlsFiles | undefined {
@@ -176,6 +191,14 @@ class Variables {
     const isValid = (text: string): boolean => /^\d+$/.test(text) && +text >= min && +text <= MAX_INTEGER
     const text = this.check(name, `an integer from ${min} to ${MAX_INTEGER}`, isValid)
     return text === undefined ? undefined : Number(text)
+  }
+
+  /** In milliseconds. 0 means no limit, but not to the SDK. */
+  timeout(name: string): number | undefined {
+    const ms = this.integer(name, 0)
+    if (ms !== 0) return ms
+    this.#env[name] = String(MAX_INTEGER)
+    return MAX_INTEGER
   }
 
   /** Returns the entries that are recognized, or undefined if none are. Those in `unsupported` also cause a warning. */

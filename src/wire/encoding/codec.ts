@@ -123,7 +123,7 @@ const CODEGEN_THRESHOLD = 500
 /** False if generating code from strings is disabled: see Node's `--disallow-code-generation-from-strings`. */
 function canGenerateCode(): boolean {
   try {
-    // eslint-disable-next-line @typescript-eslint/no-implied-eval, @typescript-eslint/no-unsafe-call
+    // oxlint-disable-next-line typescript/no-implied-eval, typescript/no-unsafe-call
     return new Function('return true')() as boolean
   } catch {
     return false
@@ -327,7 +327,7 @@ function generated<T>(fields: readonly ResolvedField[]): Body<T> {
       return { ${each(({ name }, i) => `${name}: f${i},`)} }
     }`
   const parameters = `[${known.map((_, i) => `known${i}`).join()}], fail, varintSize`
-  // eslint-disable-next-line @typescript-eslint/no-implied-eval, @typescript-eslint/no-unsafe-call
+  // oxlint-disable-next-line typescript/no-implied-eval, typescript/no-unsafe-call
   return new Function(parameters, `return {${code}}`)(known, fail, varintSize) as Body<T>
 }
 

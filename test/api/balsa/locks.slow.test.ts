@@ -244,7 +244,7 @@ describe('Locks.StartJob and FinishJob', () => {
 
   it('run without details if their key has more data than a response can hold', async (t) => {
     await client.put('bulky.balsa-job', 'mine')
-    // eslint-disable-next-line @typescript-eslint/unbound-method -- the mock supplies `this`
+    // oxlint-disable-next-line typescript/unbound-method -- the mock supplies `this`
     const { get } = LockStore.prototype
     t.mock.method(LockStore.prototype, 'get', function (this: LockStore, ...args: Parameters<typeof get>) {
       const isTooLarge = args[0].some((key) => Buffer.from('bulky.balsa-job').equals(key))

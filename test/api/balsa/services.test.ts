@@ -187,7 +187,7 @@ describe("a node's services", () => {
   it('serve a large burst of requests in full, without resetting any stream', async () => {
     const stream = exchange()
     let failed: Error | undefined
-    stream.on('error', (error) => (failed = error))
+    stream.on('error', (error: Error) => (failed = error))
     const answers = new Map<number, string>()
     const key = Buffer.from('large')
     const read = (id: number): ClientRequest => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { Writable } from 'node:stream'
 import { describe, it } from 'node:test'
 import { setImmediate as turn } from 'node:timers/promises'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { BodyWriter } from '../../../src/api/etcd/json/body-writer.ts'
 import { type Field, JsonCodec } from '../../../src/api/etcd/json/codec.ts'
 import { type Chunk, JsonResponses } from '../../../src/api/etcd/json/responses.ts'
@@ -67,13 +67,13 @@ function assertShared(type: string, method: Method, partsOf: (id: string) => Uin
 }
 
 describe('JSON responses', () => {
-  it('match the generic decoder for every method, however the message is split', () => {
+  it('match the generic decoder for every method, however the message is split', async () => {
     for (const [service, definition] of Object.entries(protos)) {
       if ('format' in definition) continue
       for (const method of Object.values(definition) as Method[]) {
         const { name } = (method as unknown as { responseType: { type: { name: string } } }).responseType.type
         const type = `${service.split('.')[0]}.${name}`
-        for (const [i, message] of fc.sample(messages(type), { seed: 52, numRuns: 12 }).entries()) {
+        for (const [i, message] of (await fc.sample(messages(type), { seed: 52, numRuns: 12 })).entries()) {
           const bytes = method.responseSerialize(message)
           const cuts = [0, i, i, 7 * i, 30 * i]
           const parts = cuts.map((from, at) => bytes.subarray(from, cuts[at + 1]))

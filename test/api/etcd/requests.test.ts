@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { type Field, JsonCodec } from '../../../src/api/etcd/json/codec.ts'
 import { withFastDecoder } from '../../../src/api/etcd/kv/requests.ts'
 import { loadEtcdProtos, type Method, methodsOf } from '../../../src/api/etcd/messages.ts'
@@ -38,9 +38,9 @@ function decoded(method: Method, bytes: Buffer): unknown {
 
 describe("the fast decoders of etcd's requests", () => {
   for (const name of ['Range', 'Put', 'DeleteRange', 'Txn']) {
-    it(`agree with the generic decoder on ${name}`, () => {
+    it(`agree with the generic decoder on ${name}`, async () => {
       const method = methods[name]!
-      const requests = fc.sample(messages(`etcdserverpb.${name}Request`), { seed: 1, numRuns: 600 })
+      const requests = await fc.sample(messages(`etcdserverpb.${name}Request`), { seed: 1, numRuns: 600 })
       for (const lease of ['-1', '9007199254740993', '9223372036854775807'])
         requests.push(method.requestSerialize({ lease, limit: lease, compare: [{ lease }] }))
       for (const bytes of requests)

@@ -78,9 +78,9 @@ class Pair implements AsyncDisposable {
   }
 
   #control(t: TestContext): void {
-    /* eslint-disable @typescript-eslint/unbound-method -- they are called with their receivers */
+    /* oxlint-disable typescript/unbound-method -- they are called with their receivers */
     const [update, start] = [Staleness.prototype.update, Replica.prototype.start]
-    /* eslint-enable @typescript-eslint/unbound-method */
+    /* oxlint-enable typescript/unbound-method */
     const [stateOf, isApplying] = [() => this.state, () => this.isApplying]
     t.mock.method(Staleness.prototype, 'update', function (this: Staleness, sample: ProgressSample) {
       update.call(this, sample)

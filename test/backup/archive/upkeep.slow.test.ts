@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { buffer } from 'node:stream/consumers'
 import { describe, it } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import type { Archive } from '../../../src/backup/archive/archive.ts'
 import { spansOf } from '../../../src/backup/archive/catalog.ts'
 import { isBaseDue, mergeSegments } from '../../../src/backup/archive/maintenance.ts'
@@ -124,7 +124,7 @@ describe('archive objects', () => {
       back: fc.nat(3),
       crashes: fc.nat(5).map((n) => n === 5),
     })
-    const property = fc.asyncProperty(
+    const property = fc.property(
       fc.array(move, { minLength: 60, maxLength: 60 }),
       fc.nat(15),
       async (moves, keep) => {

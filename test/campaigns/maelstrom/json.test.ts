@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { canonicalJson, JsonError, type Json } from '../../../src/tools/maelstrom/json.ts'
 
 /** The same value with its keys in reverse order. */
@@ -12,8 +12,8 @@ function reversed(value: Json): Json {
 }
 
 describe('canonical JSON', () => {
-  it('preserves the value, and is identical for equal values', () => {
-    fc.assert(
+  it('preserves the value, and is identical for equal values', async () => {
+    await fc.assert(
       fc.property(fc.jsonValue({ maxDepth: 4 }), (any) => {
         const value = JSON.parse(JSON.stringify(any)) as Json
         fc.pre(!/\d{16}/.test(JSON.stringify(value)) && !JSON.stringify(value).includes('e+'))

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { KeyCells } from '../../../src/kv/index/key-cells.ts'
 import { KeyIndex } from '../../../src/kv/index/key-index.ts'
 import { KeyTable } from '../../../src/kv/index/key-table.ts'
@@ -47,7 +47,7 @@ function mixed(count: number, name: (i: number) => string): Buffer[] {
 }
 
 describe('key cells', () => {
-  it("preserve a key's data, whatever is allocated and freed around them", () => {
+  it("preserve a key's data, whatever is allocated and freed around them", async () => {
     const numbers = { revision: fc.maxSafeNat(), createRevision: fc.maxSafeNat(), version: fc.maxSafeNat() }
     const word = fc.integer({ min: 0, max: 2 ** 32 - 2 })
     const known = fc.record({
@@ -62,7 +62,7 @@ describe('key cells', () => {
       { weight: 3, arbitrary: fc.record({ key, known, isDeletion: fc.boolean() }) },
       { weight: 2, arbitrary: fc.nat(50) },
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 80 }), (steps) => {
         const cells = new KeyCells()
         const live = new Map<number, { key: Buffer; known: object; isDeletion: boolean }>()
@@ -187,9 +187,9 @@ describe('the key table', () => {
 })
 
 describe('sorting keys', () => {
-  it('uses byte order', () => {
+  it('uses byte order', async () => {
     const keys = fc.uniqueArray(key, { selector: (each) => each.toString('latin1'), maxLength: 200 })
-    fc.assert(
+    await fc.assert(
       fc.property(keys, (list) => void checkSort(list)),
       { seed: 2, numRuns: 500 },
     )
@@ -229,8 +229,8 @@ describe('the key index', () => {
   type Step = { type: 'add' | 'remove' | 'from'; key: Buffer }
   const step: fc.Arbitrary<Step> = fc.record({ type: fc.constantFrom('add', 'add', 'remove', 'from'), key })
 
-  it('behaves like a sorted list', () => {
-    fc.assert(
+  it('behaves like a sorted list', async () => {
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 30 }), fc.array(step, { maxLength: 100 }), (before, after) => {
         const index = new KeyIndex()
         const known = new Map<string, number>()

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { UndoLog } from '../../../src/kv/index/undo-log.ts'
 
 /** The number of lines per chunk. */
@@ -89,8 +89,8 @@ const step = fc.oneof(
 describe('the queue of replaced changes', () => {
   // Start at the beginning, across a chunk boundary, and across the 32-bit boundary.
   for (const start of [undefined, CHUNK - 20, 2 ** 32 - 20, 2 ** 32, 3 * 2 ** 32 - 20]) {
-    it(`links each key's lines from newest to oldest, from ${start ?? 'the first'} on`, () => {
-      fc.assert(
+    it(`links each key's lines from newest to oldest, from ${start ?? 'the first'} on`, async () => {
+      await fc.assert(
         fc.property(fc.array(step, { maxLength: 120 }), (steps) => {
           const twin = new Twin(start)
           for (const each of steps) {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { Rng } from '../../../campaigns/sim/engine/rng.ts'
 import { KeyCells } from '../../../src/kv/index/key-cells.ts'
 import { ValueCache } from '../../../src/kv/index/value-cache.ts'
@@ -137,7 +137,7 @@ describe('the value cache', () => {
     }
   })
 
-  it('holds only the newest values, matching a Map', () => {
+  it('holds only the newest values, matching a Map', async () => {
     const name = fc.nat(60).map((i) => `${i}`)
     const step = fc.oneof(
       { weight: 5, arbitrary: fc.record({ type: fc.constant('put' as const), name, length: fc.nat(130) }) },
@@ -146,7 +146,7 @@ describe('the value cache', () => {
     )
     let found = 0
     let missed = 0
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(step, { minLength: 100, maxLength: 500 }),
         fc.constantFrom(0, 4000, 20_000, 50_000),

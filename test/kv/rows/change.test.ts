@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { crc32 } from 'node:zlib'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { SEAL_SIZE, sealedRecord } from '../../../src/kv/layout.ts'
 import { changeSize, checksumBefore, RowReader, writeChange } from '../../../src/kv/rows/change.ts'
 import { bytesFieldSize, WireError, Writer } from '../../../src/wire/encoding/protobuf.ts'
@@ -35,8 +35,8 @@ const change = fc.oneof(
 )
 
 describe('the changes in a row', () => {
-  it('round-trip, in exactly the predicted number of bytes', () => {
-    fc.assert(
+  it('round-trip, in exactly the predicted number of bytes', async () => {
+    await fc.assert(
       fc.property(fc.array(change, { maxLength: 16 }), fc.nat(20), (changes, start) => {
         const sizes = changes.map((each) => changeSize(each.key, each.value, each))
         const row = Buffer.alloc(start + sizes.reduce((sum, size) => sum + size, 0) + SEAL_SIZE, 0xff)

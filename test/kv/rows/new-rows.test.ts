@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { checkSeal, numberedKey, Prefix } from '../../../src/kv/layout.ts'
 import { KV_TUNING } from '../../../src/kv/limits.ts'
 import { RowReader } from '../../../src/kv/rows/change.ts'
@@ -98,13 +98,13 @@ describe('new rows', () => {
     assert.ok(memory.size <= 12, `${memory.size} blocks for 50 MB`)
   })
 
-  it('are found by number until they are written, whatever is added, moved and written', () => {
+  it('are found by number until they are written, whatever is added, moved and written', async () => {
     const size = fc.oneof(fc.nat(30), fc.nat(30), fc.nat(1000), fc.nat(300_000))
     const step = fc.oneof(
       { weight: 8, arbitrary: fc.record({ type: fc.constantFrom('add', 'move', 'delete'), size }) },
       { weight: 1, arbitrary: fc.record({ type: fc.constantFrom('freeze', 'thaw'), size }) },
     )
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { minLength: 20, maxLength: 100 }), (steps) => {
         const directory = new RowDirectory()
         const rows = new NewRows(directory, { ...KV_TUNING, rowBytes: 600, rowChanges: 5 }, 70)

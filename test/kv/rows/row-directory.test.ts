@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import {
   CHUNK_SLOTS,
   countBits,
@@ -22,7 +22,7 @@ interface Row {
 }
 
 describe('the row directory', () => {
-  it("retains each change's metadata while rows are added and removed", () => {
+  it("retains each change's metadata while rows are added and removed", async () => {
     const step = fc.record({
       type: fc
         .constantFrom('add', 'change', 'change', 'change', 'need', 'release', 'present', 'absent')
@@ -31,7 +31,7 @@ describe('the row directory', () => {
       change: fc.nat(15),
       revision: fc.integer({ min: 2, max: 2 ** 50 }),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 300 }), fc.constantFrom(0, 0xfff0, 2 ** 47), (steps, first) => {
         const directory = new RowDirectory()
         const rows = new Map<number, Row>()

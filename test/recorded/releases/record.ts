@@ -18,7 +18,7 @@ import {
 // what is new in the release. Then:
 //
 //     git worktree add ../old RELEASE && (cd ../old && npm ci && npm run build)
-//     node --import ./scripts/lib/erase-types.mjs test/recorded/releases/record.ts ../old NAME
+//     node --import ./scripts/lib/preload.mjs test/recorded/releases/record.ts ../old NAME
 
 const [directory, release] = process.argv.slice(2)
 if (directory === undefined || release === undefined) throw new Error('usage: record.ts DIRECTORY NAME')

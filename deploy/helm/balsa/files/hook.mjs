@@ -1,6 +1,6 @@
 // The chart's hooks, which run in the node's image: node -e SCRIPT TASK PLAN. PLAN is JSON, from _jobs.tpl.
-/* eslint-disable no-console, @typescript-eslint/no-unsafe-argument, @typescript-eslint/no-unsafe-assignment,
-   @typescript-eslint/no-unsafe-call, @typescript-eslint/no-unsafe-member-access, @typescript-eslint/no-unsafe-return
+/* oxlint-disable no-console, typescript/no-unsafe-argument, typescript/no-unsafe-assignment,
+   typescript/no-unsafe-call, typescript/no-unsafe-member-access, typescript/no-unsafe-return
    -- Plain JavaScript that parses untyped JSON. */
 import { spawnSync } from 'node:child_process'
 import { lookup } from 'node:dns/promises'

@@ -3,8 +3,8 @@
 // A restore or recovery builds a new cluster next to the data on one volume, and commits by writing `finished` to the
 // ConfigMap NAME-maintenance. It changes no node's data. Each pod compares its own volume with that record before its
 // node starts. The scheduler never runs a job together with a node or another job.
-/* eslint-disable no-console, @typescript-eslint/no-unsafe-argument, @typescript-eslint/no-unsafe-assignment,
-   @typescript-eslint/no-unsafe-call, @typescript-eslint/no-unsafe-member-access, @typescript-eslint/no-unsafe-return
+/* oxlint-disable no-console, typescript/no-unsafe-argument, typescript/no-unsafe-assignment,
+   typescript/no-unsafe-call, typescript/no-unsafe-member-access, typescript/no-unsafe-return
    -- Plain JavaScript that parses untyped JSON. */
 import { spawn } from 'node:child_process'
 import { createHash } from 'node:crypto'

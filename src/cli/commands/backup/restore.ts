@@ -285,7 +285,7 @@ async function fromEtcd(
   context: CliContext,
   signal: AbortSignal,
 ): Promise<RestoreSource> {
-  const [{ readEtcdSnapshot }, { importAccessControl: importAccessControl }] = await loadEtcdModules()
+  const [{ readEtcdSnapshot }, { importAccessControl }] = await loadEtcdModules()
   const reportTo = (progress: Progress) => (bytes: number) => {
     signal.throwIfAborted()
     progress.update(bytes)

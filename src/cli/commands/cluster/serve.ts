@@ -68,10 +68,9 @@ export function addServe(program: Command, invocation: Invocation): void {
     const help = `${description} Default: ${defaultText.replaceAll('`', '')}. (${environmentName(flag)})`
     command.addOption(
       // Collect all values, so that a repeated setting is an error instead of being silently overridden.
-      new Option(`--${flag} <${placeholder}>`, help).argParser((text, previous: string[] = []) => [
-        ...previous,
-        text,
-      ]),
+      new Option(`--${flag} <${placeholder}>`, help).argParser(
+        (text, previous: string[] | undefined = []) => [...previous, text],
+      ),
     )
   }
   command.addHelpText('after', EXIT_CODES_HELP)

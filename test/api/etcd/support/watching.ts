@@ -41,7 +41,7 @@ export class Watching implements Disposable {
       this.#responses.push(response)
       this.#arrived()
     })
-    this.#stream.on('error', (error) => {
+    this.#stream.on('error', (error: Error) => {
       this.#error = error
       this.#arrived()
       client.close()

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { anomaliesOf, explain } from '../../../../campaigns/maelstrom/serializability/check.ts'
 import type { Operation, Transaction } from '../../../../campaigns/maelstrom/serializability/history.ts'
 
@@ -156,8 +156,8 @@ function isSerializable(
 }
 
 describe('the list transaction checker, with random histories', () => {
-  it('finds nothing in a serial execution', () => {
-    fc.assert(
+  it('finds nothing in a serial execution', async () => {
+    await fc.assert(
       fc.property(plans(60), (all) => {
         const history = serial(all)
         assert.equal(explain(history, anomaliesOf(history)), '')
@@ -166,10 +166,10 @@ describe('the list transaction checker, with random histories', () => {
     )
   })
 
-  it('agrees with brute force when some reads are wrong', () => {
+  it('agrees with brute force when some reads are wrong', async () => {
     const verdicts = new Set<boolean>()
     const mistakes = fc.array(fc.record({ place: fc.nat(5), make: fc.constantFrom(...MISTAKES) }))
-    fc.assert(
+    await fc.assert(
       fc.property(plans(6), mistakes, (all, wrong) => {
         const history = serial(all)
         for (const { place, make } of wrong) {
