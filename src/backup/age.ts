@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import type { Stanza } from 'age-encryption'
+import type { Recipient, Stanza } from 'age-encryption'
 import { DamagedDataError, InvalidArgumentError } from '../common/errors.ts'
 import { loadPackage } from '../workarounds/load-package.ts'
 
@@ -13,14 +13,28 @@ const SLICE_BYTES = 64 * 1024
 export async function* encrypt(recipients: readonly string[], content: Content): AsyncGenerator<Uint8Array> {
   // The library would write a file that nobody can decrypt.
   if (recipients.length === 0) throw new InvalidArgumentError('encryption requires a public key')
-  const { Encrypter } = loadPackage('age')
-  const encrypter = new Encrypter()
-  for (const recipient of recipients) encrypter.addRecipient(recipient)
+  const encrypter = new (loadPackage('age').Encrypter)()
+  encrypter.addRecipient(combine(recipients))
   yield* transform(
     content,
     (input) => encrypter.encrypt(input),
     (error) => error,
   )
+}
+
+/**
+ * Makes one recipient of all keys. The library refuses separate ones that mix post-quantum and classic keys, but an archive
+ * may have stored such keys, and each must go on opening it. `checkRecipients` refuses new mixtures.
+ */
+function combine(keys: readonly string[]): Recipient {
+  const parser = new (loadPackage('age').Encrypter)()
+  for (const key of keys) parser.addRecipient(key)
+  // The library exports no other way to parse a key.
+  const recipients = parser['recipients'] as Recipient[]
+  return {
+    wrapFileKey: async (fileKey) =>
+      (await Array.fromAsync(recipients, (recipient) => recipient.wrapFileKey(fileKey))).flat(),
+  }
 }
 
 /** See `Cipher.decrypt`. */

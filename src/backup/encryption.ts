@@ -33,9 +33,14 @@ export const AGE: Cipher = { encrypt: age.encrypt, decrypt: age.decrypt }
 
 /**
  * Validates public keys, and returns them sorted and without duplicates.
+ *
+ * @param current the keys of a running archive, which stay valid even if they are of both kinds
  * @throws InvalidArgumentError, which never quotes anything that may be a secret
  */
-export async function checkRecipients(texts: readonly string[]): Promise<string[]> {
+export async function checkRecipients(
+  texts: readonly string[],
+  current: readonly string[] = [],
+): Promise<string[]> {
   const recipients = [...new Set(texts)].sort()
   if (recipients.length > MAX_RECIPIENTS)
     throw new InvalidArgumentError(`too many public keys: ${recipients.length} (maximum: ${MAX_RECIPIENTS})`)
@@ -43,6 +48,11 @@ export async function checkRecipients(texts: readonly string[]): Promise<string[
     const problem = await recipientProblem(text)
     if (problem !== undefined) throw new InvalidArgumentError(problem)
   }
+  const isMixed = new Set(recipients.map((key) => key.startsWith('age1pq1'))).size > 1
+  if (isMixed && recipients.join() !== current.join())
+    throw new InvalidArgumentError(
+      'cannot encrypt to both post-quantum (age1pq1…) and classic keys, because a classic key would remove the post-quantum protection: use keys of one kind',
+    )
   return recipients
 }
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import type { Browser } from 'playwright-core'
 import { BalsaClient } from '../../src/index.ts'
 import { balsaOk } from '../cli/support/balsa.ts'
@@ -170,7 +170,7 @@ describe("the console's pages for operators", needs(BROWSER), () => {
     const start = ['archive', 'start', temporaryDirectory(), '--endpoints', cluster.addresses.join()]
     await balsaOk(...start)
     await fact.getByText('Not encrypted by Balsa.').waitFor()
-    await balsaOk(...start, '--encrypt-to', await identityToRecipient(await generateIdentity()))
+    await balsaOk(...start, '--encrypt-to', await identityToRecipient(await generateX25519Identity()))
     await fact.getByText('Encrypted to 1 public key.').waitFor()
   })
 })

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { generateHybridIdentity, generateIdentity, identityToRecipient } from 'age-encryption'
+import { generateHybridIdentity, generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { UsageError } from '../../src/cli/failure.ts'
 import type { CliContext } from '../../src/cli/context.ts'
 import { checkName } from '../../src/cli/mistakes.ts'
@@ -74,12 +74,16 @@ describe('a command that may not do what was meant', () => {
     assert.match((await run(`compact ${revision}`)).text, /was already compacted/)
   })
 
-  it('warns about mixing post-quantum and classic keys', async () => {
+  it('refuses to mix post-quantum and classic keys', async () => {
     const keys = await Promise.all(
-      [generateIdentity(), generateHybridIdentity()].map(async (key) => identityToRecipient(await key)),
+      [generateX25519Identity(), generateHybridIdentity()].map(async (key) => identityToRecipient(await key)),
     )
     const backUp = (list: string) => run('backup --encrypt-to', list, join(temporaryDirectory(), 'file'))
-    assert.match((await backUp(keys.join())).errors, /no post-quantum protection/)
+    const startArchive = run('archive start --encrypt-to', keys.join(), temporaryDirectory())
+    for (const refused of [await startArchive, await backUp(keys.join())]) {
+      assert.match(refused.errors, /use keys of one kind/)
+      assert.equal(refused.exitCode, 2)
+    }
     const { exitCode, errors } = await backUp(keys[1]!)
     assert.equal(exitCode, 0, errors)
     assert.doesNotMatch(errors, /warning/)

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { BalsaClient } from '../../src/index.ts'
 import { Level } from '../../src/kv/feature-level.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -154,7 +154,7 @@ export function describeEncryption(release: string): void {
 
     it('switches an archive to encryption, and restores from before and after that', async () => {
       await using build = install(release, 'archive')
-      const identity = await generateIdentity()
+      const identity = await generateX25519Identity()
       const file = join(temporaryDirectory(), 'identity')
       writeFileSync(file, identity, { mode: 0o600 })
       const node = await build.start(directoryOf(release, 'pending'), 'archived', ROOT)
@@ -203,6 +203,34 @@ export function describeEncryption(release: string): void {
       for (const [key, content] of build.objects) assert.ok(content.includes('age-encryption.org/v1\n'), key)
       await build.balsa('archive', 'verify', '--from', ...archive)
       assert.deepEqual(await restored(build, archive), latest)
+    })
+  })
+}
+
+/**
+ * `mixed-keys` is a node that archives to a post-quantum and a classic key, which later releases do not start.
+ * `mixed-archive` is its bucket, and `hybrid-identity` and `identity` are the private keys.
+ */
+export function describeMixedKeys(release: string): void {
+  describe(`an archive of release ${release} with post-quantum and classic keys`, () => {
+    it('continues, opens with either key, and accepts no other mixture', async () => {
+      await using build = install(release, 'mixed-archive')
+      const identities = ['hybrid-identity', 'identity'].map((name) => fileOf(release, name))
+      const keys = await Array.fromAsync(identities, async (file) =>
+        (await build.balsa('keygen', '--public', file)).trim(),
+      )
+      const node = await build.start(directoryOf(release, 'mixed-keys'), 'mixed')
+      await untilArchived(node, (await node.client.put('round', 'upgraded')).revision)
+
+      const start = (...to: string[]) => node.balsa('archive', 'start', ARCHIVE, '--encrypt-to', to.join())
+      await start(...keys)
+      const another = await identityToRecipient(await generateX25519Identity())
+      await assert.rejects(start(...keys, another), /use keys of one kind/)
+      await untilArchived(node, (await node.client.put('round', 'repeated')).revision)
+      const latest = await contentsOf(node)
+      await node.stop()
+      for (const file of identities)
+        assert.deepEqual(await restored(build, [ARCHIVE, '--identity', file]), latest)
     })
   })
 }

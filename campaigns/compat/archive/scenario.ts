@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { setTimeout } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { findArchives, type Archive } from '../../../src/backup/archive/archive.ts'
 import { spansOf } from '../../../src/backup/archive/catalog.ts'
 import { mergeSegments } from '../../../src/backup/archive/maintenance.ts'
@@ -231,7 +231,7 @@ async function checkRenewals(
 
 /** Generates a key pair, and returns the flags that encrypt and decrypt with it. */
 async function createAgeKey(): Promise<{ encryptTo: string[]; identity: string[] }> {
-  const identity = await generateIdentity()
+  const identity = await generateX25519Identity()
   const file = join(temporaryDirectory(), 'identity')
   writeFileSync(file, `${identity}\n`, { mode: 0o600 })
   return { encryptTo: ['--encrypt-to', await identityToRecipient(identity)], identity: ['--identity', file] }

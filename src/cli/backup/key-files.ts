@@ -1,13 +1,12 @@
 import { createReadStream, existsSync } from 'node:fs'
 import { Option } from 'commander'
-import { abbreviateKey, checkRecipients, identityProblem, recipientProblem } from '../../backup/encryption.ts'
+import { abbreviateKey, identityProblem, recipientProblem } from '../../backup/encryption.ts'
 import { decodeText } from '../../common/text.ts'
 import type { CliContext } from '../context.ts'
 import { isEncrypted } from './decryption.ts'
 import { UsageError } from '../failure.ts'
 import { standardInput } from '../input/standard-input.ts'
 import { sourceName, withInputErrors } from '../input/text-input.ts'
-import { warn } from '../mistakes.ts'
 
 // No message here may quote a line of a key file, or an argument that may be a private key.
 
@@ -45,7 +44,7 @@ export function formatRecipients(recipients: readonly string[]): string {
   return `Encrypted to: ${recipients.map(abbreviateKey).join(', ')}`
 }
 
-/** The public keys of `--encrypt-to`. Empty only if the option is absent. */
+/** The public keys of `--encrypt-to`, each of which is valid. Empty only if the option is absent. */
 export async function readRecipients(
   { encryptTo = [] }: EncryptToFlag,
   context: CliContext,
@@ -59,12 +58,7 @@ export async function readRecipients(
       : await readKeyFile(value, 'public', context)
     recipients.push(...keys)
   }
-  if (new Set(recipients.map((key) => key.startsWith('age1pq1'))).size > 1)
-    await warn(
-      context,
-      'post-quantum and classic keys are mixed. Any one key opens the file, so it has no post-quantum protection: use only age1pq1… keys',
-    )
-  return checkRecipients(recipients)
+  return recipients
 }
 
 /**

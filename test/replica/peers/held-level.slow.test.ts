@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { generateIdentity, identityToRecipient } from 'age-encryption'
+import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { type Level, NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import { startNode } from '../../../src/server/node.ts'
 import { oldestReleaseAt } from '../../../src/health/releases.ts'
@@ -62,7 +62,7 @@ describe('--max-feature-level', () => {
     await using source = await startLiveNode()
     // An empty store has no changes whose times could be missing.
     await balsaOk('put', 'a', '1', '--endpoints', n1.clientAddress, '--timeout', '1h')
-    const recipient = await identityToRecipient(await generateIdentity())
+    const recipient = await identityToRecipient(await generateX25519Identity())
     // A level without commands changes only how the cluster works by itself, or which limits apply.
     const commands: Record<keyof typeof Level, readonly string[][]> = {
       First: [],

@@ -172,7 +172,8 @@ export class ArchiveManager {
     if (plaintext && requested.length > 0)
       return invalid('specify either public keys or no encryption, not both')
     const runtime = await this.#load()
-    const checked = requested.length > 0 ? await runtime.checkRecipients(requested) : undefined
+    const checked =
+      requested.length > 0 ? await runtime.checkRecipients(requested, current?.recipients) : undefined
     const { location, folder, ...description } = await runtime.tryTarget(request.location, current, {
       ...this.#deps,
       ...runtime,

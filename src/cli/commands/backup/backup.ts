@@ -4,6 +4,7 @@ import type { BackupStream } from '../../../client/admin/backup.ts'
 import { systemClock } from '../../../common/clock.ts'
 import { DamagedError } from '../../../common/errors.ts'
 import type { BackupSummary } from '../../../backup/content.ts'
+import { checkRecipients } from '../../../backup/encryption.ts'
 import { SnapshotError } from '../../../storage/snapshot/snapshot.ts'
 import { withByteCount, openBackupFile, summaryJson, formatSummary } from '../../backup/backup-file.ts'
 import { requestBackup } from '../../backup/backup-source.ts'
@@ -113,7 +114,7 @@ async function backUp(
     )
   }
   await checkName(context, name)
-  const recipients = await readRecipients(keyFlags, context)
+  const recipients = await checkRecipients(await readRecipients(keyFlags, context))
   const identities = from === undefined ? [] : await readIdentities(keyFlags, context, [from])
   const etcd = format === 'etcd' ? await import('../../backup/etcd-backup.ts') : undefined
   await interruptible(context.signals, async (signal) => {
