@@ -15,7 +15,7 @@ const modules = join(root, 'node_modules')
 const USAGE = `Usage: npm run verify -- [options] [PATH...]
 
 Checks lint, types, formatting and the layers of imports, and that the mutants compile. It changes nothing.
-With PATHs, it checks only those, and the types of the files that import them directly. It then compiles no mutants.
+With PATHs, it lints and formats only those, and compiles no mutants.
 
 Options:
   --fix  apply lint and formatting fixes instead, as npm run fix does`
@@ -23,7 +23,7 @@ Options:
 const TSC = join(modules, '@typescript', 'native', 'bin', 'tsc')
 const OXLINT = join(modules, 'oxlint', 'bin', 'oxlint')
 const PRETTIER = join(modules, 'prettier', 'bin', 'prettier.cjs')
-const CRUISER = join(modules, 'dependency-cruiser', 'bin', 'dependency-cruise.mjs')
+const CRUISER = join(modules, 'dependency-cruiser', 'bin', 'dependency-cruiser.mjs')
 
 /** The directories that have rules for imports. */
 const LAYERED = ['src', 'bench', 'campaigns']
@@ -32,6 +32,15 @@ const LAYERED = ['src', 'bench', 'campaigns']
 
 /** @type {Step} */
 const IMPORTS = ['imports', [CRUISER, '--output-type=err-long', ...LAYERED]]
+
+/** @type {Step} */
+const MUTANTS = ['mutants', [...RUN_TYPESCRIPT, 'campaigns/mutants/compile.ts']]
+
+/** @type {Step[]} */
+const TYPES = [
+  ['types', [TSC, '-p', '.']],
+  ['types of the console', [TSC, '-p', 'src/console/ui']],
+]
 
 const { values, positionals } = orExit(USAGE, () =>
   parseArgs({
@@ -56,17 +65,10 @@ let failed = 0
 await Promise.all(Array.from({ length: shouldFix ? 1 : 2 }, work))
 process.exitCode = failed > 0 ? 1 : 0
 
-/** @returns {Step[]} lint comes first, because it takes about as long as all the others together */
+/** @returns {Step[]} the slowest come first */
 function allSteps() {
   if (shouldFix) return [lint(['.']), format(['.'])]
-  return [
-    lint(['.']),
-    ['types', [TSC, '-p', '.', '--noEmit', '--incremental', 'false']],
-    ['types of the console', [TSC, '-p', 'src/console/ui']],
-    format(['.']),
-    ['mutants', [...RUN_TYPESCRIPT, 'campaigns/mutants/compile.ts']],
-    IMPORTS,
-  ]
+  return [format(['.']), MUTANTS, IMPORTS, lint(['.']), ...TYPES]
 }
 
 /** @param {string[]} files relative to the root; some may have been deleted */
@@ -78,7 +80,7 @@ function stepsFor(files) {
   if (present.some(isCode)) chosen.push(lint(present.filter(isCode)))
   if (present.length > 0) chosen.push(format(present))
   if (shouldFix) return chosen
-  if (code.length > 0) chosen.push(['types', ['scripts/checks/types.mjs', ...code]])
+  if (code.length > 0) chosen.push(...TYPES)
   // Cycles and unreachable files show only in the whole graph.
   if (code.some((file) => LAYERED.some((dir) => file.startsWith(`${dir}/`)))) chosen.push(IMPORTS)
   return chosen

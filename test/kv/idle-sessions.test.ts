@@ -13,7 +13,9 @@ class CountedSession extends Session {
     this.#seen = seen
     Object.defineProperty(this, 'lastActiveMs', {
       get: () => (this.#seen.looks++, this.#activeMs),
-      set: (value: number) => void (this.#activeMs = value),
+      set: (value: number) => {
+        this.#activeMs = value
+      },
     })
   }
 }

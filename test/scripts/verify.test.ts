@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
-import { mkdirSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
+import { cpSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import { ROOT } from '../../scripts/checks/needs.mjs'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -24,33 +24,31 @@ describe('npm run verify', () => {
       assert.equal(status, code)
     })
 
-  it('checks the types of the named files and of their importers, also in the console', () => {
+  it('finds clocks, promises and workarounds where they do not belong', () => {
     const root = temporaryDirectory()
-    mkdirSync(join(root, 'src/console/ui'), { recursive: true })
-    const compilerOptions = { lib: ['es5'], types: [], allowImportingTsExtensions: true, noEmit: true }
-    const config = JSON.stringify({ compilerOptions, include: ['*'] })
-    for (const [file, text] of Object.entries({
-      'tsconfig.json': config,
-      'changed.ts': 'export const count = 1',
-      'importer.ts': "import { count } from './changed.ts'\nexport const text: string = count",
-      'orphan.ts': "export { gone } from './deleted.ts'",
-      'unrelated.ts': 'export const text: string = 1',
-      'src/console/ui/tsconfig.json': config,
-      'src/console/ui/page.tsx': 'export const text: string = 1',
-    }))
+    for (const file of ['oxlint.config.ts', 'scripts/checks/lint-plugin.ts'])
+      cpSync(join(ROOT, file), join(root, file))
+    symlinkSync(join(ROOT, 'node_modules'), join(root, 'node_modules'), 'junction')
+    writeFileSync(join(root, 'package.json'), '{ "type": "module" }')
+    const flags = "export { setFlagsFromString as set } from 'node:v8'"
+    const files = {
+      'src/raft/awaits.ts': 'export const wait = async () => {}',
+      'src/raft/clock.ts': 'export const now = Date.now()',
+      'src/raft/promise.ts': 'export type Later = Promise<void>',
+      'src/raft/random.ts': 'export const chance = Math.random()',
+      'src/server/flags.ts': flags,
+      'src/server/vm.ts': "export const vm = import('node:vm')",
+    }
+    for (const [file, text] of Object.entries({ ...files, 'src/workarounds/flags.ts': flags })) {
+      mkdirSync(dirname(join(root, file)), { recursive: true })
       writeFileSync(join(root, file), text)
-    const { status, stdout } = run(
-      root,
-      'checks/types.mjs',
-      'changed.ts',
-      'deleted.ts',
-      'src/console/ui/page.tsx',
-    )
-    assert.deepEqual(stdout.match(/^[\w/.]+(?=\()/gm), [
-      'importer.ts',
-      'orphan.ts',
-      'src/console/ui/page.tsx',
-    ])
-    assert.equal(status, 1)
+    }
+    const oxlint = join(ROOT, 'node_modules/oxlint/bin/oxlint')
+    const { stdout } = spawnSync(process.execPath, [oxlint, '--format=unix', 'src'], {
+      cwd: root,
+      encoding: 'utf8',
+    })
+    const refused = new Set(stdout.match(/^src[^:]+(?=:.*no-restricted-)/gm))
+    assert.deepEqual([...refused].sort(), Object.keys(files), stdout)
   })
 })
