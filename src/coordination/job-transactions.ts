@@ -1,6 +1,7 @@
 // The transactions that start and finish a job. job-record.ts describes its keys. A list of locks has the id's first,
 // and then the named one, if any.
 import type { BalsaError } from '../common/errors.ts'
+import { unpooled } from '../common/unpooled.ts'
 import type { ErrorDetail } from '../wire/errors/error-detail.ts'
 import { type JobDetails, ownerOfDetails, TOKEN_IS_REVISION } from './job-record.ts'
 import {
@@ -106,7 +107,9 @@ export function startTransaction(
 
 /** The entry of the details after a claim, or after a start that succeeded. */
 export function detailsEntryIn({ results }: Branch): KeyEntry | undefined {
-  return entryIn(results.at(-1))
+  const entry = entryIn(results.at(-1))
+  // The library keeps it for as long as the job runs.
+  return entry && { ...entry, key: unpooled(entry.key), value: unpooled(entry.value) }
 }
 
 /** An attempt's last details, and the revision of its first. */

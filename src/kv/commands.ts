@@ -16,6 +16,7 @@ import { quotaRefusal } from './quota-guard.ts'
 import { standbyRefusal } from './standby.ts'
 import { applyTokenChange, TOKEN_ACTIONS } from './access/tokens.ts'
 import { isImmediate, rulesOf } from './commands/table.ts'
+import { unpooled } from '../common/unpooled.ts'
 
 /** The state of the log and the cluster when an entry is applied. */
 export interface ApplyContext extends WriteContext {
@@ -98,7 +99,7 @@ export class Commands {
     if (session === undefined) return { session: 0, ...outcome }
     const { revision, succeeded, lease } = outcome
     const current = outcome.current && copyEntry(outcome.current)
-    const results = outcome.results?.bytes
+    const results = outcome.results && unpooled(outcome.results.bytes)
     const checksum = checksumToKeep(operation, context)
     const response = { sequence, revision, succeeded, current, results, lease, checksum }
     this.#sessions.keep(session, response)

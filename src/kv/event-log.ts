@@ -18,6 +18,7 @@ import type { Leases } from './leases.ts'
 import type { KvLimits } from './limits.ts'
 import type { AccessControl } from './access/access-control.ts'
 import type { LoggedEvent, LoggedEvents, StateChange, StateReader } from './types.ts'
+import { unpooled } from '../common/unpooled.ts'
 
 const loggedEvent = message<LoggedEvent>({
   index: [1, uint],
@@ -48,8 +49,8 @@ export class EventLog implements LoggedEvents {
   latest: LoggedEvent | undefined
   readonly #deps: EventLogDeps
   #accessControl: AccessControl
-  #unwritten = new Map<number, Buffer>()
-  #frozen = new Map<number, Buffer>()
+  #unwritten = new Map<number, Uint8Array>()
+  #frozen = new Map<number, Uint8Array>()
   /** The events in the last frozen checkpoint. */
   #stored: EventRange
 
@@ -167,7 +168,7 @@ export class EventLog implements LoggedEvents {
     const count = this.#range.count + 1
     const record = sealedRecord(numberedKey(Prefix.Event, count), loggedEvent.encode(event))
     const bytes = event.offset + record.length
-    this.#unwritten.set(count, record)
+    this.#unwritten.set(count, unpooled(record))
     this.#set({ count, bytes })
     this.#trim(count - maxUnarchivedEvents)
     while (bytes - this.#range.trimmedBytes > maxUnarchivedBytes) this.#trim(this.#range.trimmed + 1)
@@ -188,7 +189,7 @@ export class EventLog implements LoggedEvents {
 function* changesOf(
   before: EventRange,
   after: EventRange,
-  added: ReadonlyMap<number, Buffer>,
+  added: ReadonlyMap<number, Uint8Array>,
 ): Iterable<StateChange> {
   for (let sequence = before.trimmed + 1; sequence <= Math.min(before.count, after.trimmed); sequence++)
     yield [numberedKey(Prefix.Event, sequence), undefined]

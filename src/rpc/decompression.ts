@@ -65,7 +65,9 @@ export class Decompressor {
   }
 
   add(message: Uint8Array, isCompressed: boolean): void {
-    if (!isCompressed) this.inOrder(() => this.#deliver(message))
+    // Without a closure, which the stack of an error would keep, and with it the message.
+    if (!isCompressed && this.#pending === undefined) this.#deliver(message)
+    else if (!isCompressed) this.inOrder(() => this.#deliver(message))
     else this.#track((this.#pending ?? Promise.resolve()).then(() => this.#decompress(message)))
   }
 

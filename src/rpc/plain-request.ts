@@ -144,7 +144,8 @@ class Http2Response extends Writable implements PlainResponse {
 
   /** @param isHead true for a HEAD request, which gets only the headers */
   constructor(stream: CallStream, isHead: boolean, backlog: Backlog) {
-    super()
+    // Strings wait as they are, because each small buffer would keep a whole pool while the client does not read.
+    super({ decodeStrings: false })
     this.#stream = stream
     this.#isHead = isHead
     this.#backlog = backlog
@@ -164,7 +165,7 @@ class Http2Response extends Writable implements PlainResponse {
     )
   }
 
-  override _write(bytes: Buffer, _encoding: string, done: () => void): void {
+  override _write(chunk: Buffer | string, encoding: BufferEncoding, done: () => void): void {
     if (!this.headersSent) this.writeHead(200, {})
     if (this.#backlog.isFull) {
       // The client keeps sending requests without reading the responses.
@@ -172,7 +173,7 @@ class Http2Response extends Writable implements PlainResponse {
       this.destroy()
       return
     }
-    this.#stream.data(NO_BYTES, bytes)
+    this.#stream.data(NO_BYTES, typeof chunk === 'string' ? Buffer.from(chunk, encoding) : chunk)
     if (this.#stream.unsentBytes === 0) done()
     else this.#pendingWrite = done
   }

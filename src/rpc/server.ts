@@ -37,6 +37,7 @@ import { socketReader } from './socket-reader.ts'
 import { type ErrorHandler, rethrow } from '../common/error-handler.ts'
 import { internalStatus, notExecuted } from './grpc-errors.ts'
 import { sleep, systemClock } from '../common/clock.ts'
+import { unpooled } from '../common/unpooled.ts'
 import { Http1Connection } from './http1-connection.ts'
 import { NO_BYTES } from '../wire/encoding/protobuf.ts'
 import type { IncomingConnection, ServerStack } from './stack.ts'
@@ -215,13 +216,17 @@ export class Server {
   #detectProtocol(incoming: AcceptedSocket, undetected: Http1Connection): void {
     const { accounts, connections, pages } = this.#options
     const { socket, refusal } = incoming
-    let first: Buffer = Buffer.alloc(0)
+    // This scope lives as long as the connection, so it holds only the bytes that do not decide yet.
+    let undecided: Uint8Array = NO_BYTES
     const onData = (chunk: Buffer): void => {
-      first = Buffer.concat([first, chunk])
+      const first = Buffer.concat([undecided, chunk])
       const length = Math.min(first.length, PREFACE.length)
       const isHttp2 = PREFACE.compare(first, 0, length, 0, length) === 0
       // "PUT" and "POST" start with the same letter as the preface.
-      if (isHttp2 && length < 3) return
+      if (isHttp2 && length < 3) {
+        undecided = unpooled(first)
+        return
+      }
       socket.off('data', onData)
       if (isHttp2) {
         connections.closed(undetected)

@@ -620,7 +620,7 @@ export class Watches {
   }
 }
 
-/** Copies the bytes, because a small Buffer keeps 8 KiB of Node's pool alive. */
+/** Copies the bytes, because a view would keep its whole message or pool alive. */
 function retained({ from, to, revision, previous, keyFilter }: WatchRequest): WatchRequest {
   const request = { from: new Uint8Array(from), to: to && new Uint8Array(to), revision, previous }
   const hasFilter =

@@ -11,6 +11,7 @@ import {
   archiveOrStandbyChange,
 } from '../../src/wire/recovery/archive-and-standby.ts'
 import { bytes, Replica, restore, succeeded } from './support.ts'
+import { assertKeepsNoPools } from '../support/garbage.ts'
 
 const ARCHIVE = {
   type: 'setArchive',
@@ -38,6 +39,16 @@ function eventsOf({ events, archiveAndStandby }: StateMachine): string[] {
 }
 
 describe('events waiting to be archived', () => {
+  it("keep no views of Node's buffer pool until the next checkpoint", async () => {
+    const replica = await archiving()
+    await assertKeepsNoPools((i) => {
+      grant(replica, BigInt(i + 1))
+      // Unlike a node's, the entries of this log are views of the pool.
+      replica.log.entries.fill(replica.log.entries[0]!)
+    })
+    assert.ok(eventsOf(replica.machine).length > 1)
+  })
+
   it('are stored until they are confirmed', async () => {
     const replica = await archiving()
     grant(replica, 7n)

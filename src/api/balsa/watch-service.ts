@@ -12,6 +12,7 @@ import type { Admission } from '../../requests/admission.ts'
 import { internalStatus } from '../../rpc/grpc-errors.ts'
 import { type RequestLimits, rangeProblem } from '../../kv/commands/request-limits.ts'
 import { sendParts, sizeOf } from '../../rpc/message-framing.ts'
+import { unpooled } from '../../common/unpooled.ts'
 
 export interface WatchHandlerDeps {
   readonly watches: Watches
@@ -54,7 +55,7 @@ class WatchStream implements IncomingListener, WatchSink, WatchOutput {
     if (this.#hasRequest) return this.#refuse('a watch stream accepts only one request')
     this.#hasRequest = true
     try {
-      const request = watchRequest.decode(bytes)
+      const request = watchRequest.decode(unpooled(bytes))
       const problem = rangeProblem(request, this.#deps.limits)
       if (problem === undefined)
         this.#open(request).catch((error) => this.#client.fail(internalStatus(error)))
@@ -76,13 +77,17 @@ class WatchStream implements IncomingListener, WatchSink, WatchOutput {
     }
     if (this.#isClosed || !this.#sendClusterIds(request.clusterId)) return
     const error = watches.refusalOf(this.connection, request)
-    if (error === undefined) {
-      this.#watch = watches.open(request, this)
-      this.guard.onDecision = () => this.#watch?.recheck()
-    } else {
+    if (error === undefined) this.#start(request)
+    else {
       sendParts(this.#client, WATCH_RESPONSE_FORMAT.errorMessage(error))
       this.#client.end()
     }
+  }
+
+  /** In `#open`, the listener would share a scope with `keepWaiting`, and so keep the request. */
+  #start(request: WatchRequest): void {
+    this.#watch = this.#deps.watches.open(request, this)
+    this.guard.onDecision = () => this.#watch?.recheck()
   }
 
   /**

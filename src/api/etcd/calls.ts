@@ -9,6 +9,7 @@ import { PacedResponse } from './read-job.ts'
 import type { Caller, IncomingStream } from '../../rpc/message-stream.ts'
 import type { Admission, CallClass } from '../../requests/admission.ts'
 import { internalStatus } from '../../rpc/grpc-errors.ts'
+import { unpooled } from '../../common/unpooled.ts'
 
 /**
  * Handles a request. Resolves to the response: encoded bytes, a paced response, or an object with the non-empty
@@ -31,6 +32,15 @@ export function unaryHandler(method: Method, handle: MethodHandler): UnaryHandle
       else call.respond(encodeResponse(method, response))
     }
     respond().catch((error: unknown) => call.fail(statusOf(error)))
+  }
+}
+
+/** Like `unaryHandler`, for a method that may wait for a long time. */
+export function blockingHandler(method: Method, handle: MethodHandler): UnaryHandler {
+  const handleCall = unaryHandler(method, handle)
+  return (call) => {
+    call.request = unpooled(call.request)
+    handleCall(call)
   }
 }
 
@@ -125,7 +135,7 @@ export function serverStreamHandler<Request>(
         // A second request would violate the protocol.
         if (hasRequest) return
         hasRequest = true
-        handle(bytes)
+        handle(unpooled(bytes))
           .then(() => stream.end())
           .catch((error: unknown) => stream.finish(statusOf(error)))
       },

@@ -18,7 +18,14 @@ import { EtcdNode, memberIdOf, type EtcdNodeDeps } from './node.ts'
 import { simpleGetHandler, simplePutHandler } from './kv/transcoding.ts'
 import { streamRange } from './kv/range.ts'
 import { EtcdStore } from './store.ts'
-import { unaryHandler, type MethodHandler, serverStreamHandler, statusOf, type EtcdStream } from './calls.ts'
+import {
+  blockingHandler,
+  unaryHandler,
+  type MethodHandler,
+  serverStreamHandler,
+  statusOf,
+  type EtcdStream,
+} from './calls.ts'
 import { WatchStream } from './watch.ts'
 import type { CallClass } from '../../requests/admission.ts'
 import type { TokenSigner } from '../../requests/tokens/signer.ts'
@@ -126,7 +133,8 @@ function unaryRoutes(
     for (const [name, handler] of Object.entries(handlers)) {
       const method = methodsOf(protos, service)[name]!
       const [callClass] = CLASSES.find(([, names]) => names.includes(name))!
-      const handle = unaryHandler(withFastDecoder(method), handler)
+      const handlerOf = name === 'Lock' || name === 'Campaign' ? blockingHandler : unaryHandler
+      const handle = handlerOf(withFastDecoder(method), handler)
       const shortcut = name === 'Range' ? simpleGetHandler : name === 'Put' ? simplePutHandler : undefined
       routes.set(method.path, { class: callClass, handle: shortcut?.(node, handle) ?? handle })
     }

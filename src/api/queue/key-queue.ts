@@ -28,6 +28,7 @@ import type { Condition, KeyEntry, Step } from '../../wire/types.ts'
 import type { BlockingCaller } from './blocking-caller.ts'
 import { changesOf } from './changes.ts'
 import type { QueueHost } from './host.ts'
+import { unpooled } from '../../common/unpooled.ts'
 
 /** The pause before a failed withdrawal is repeated, in milliseconds. */
 const WITHDRAWAL_RETRY_MS = 500
@@ -82,7 +83,7 @@ export class KeyQueue {
   readonly #claim: Claim
 
   constructor(host: QueueHost, name: Uint8Array, rules: QueueRules) {
-    const from = Buffer.concat([name, Buffer.from('/')])
+    const from = unpooled(Buffer.concat([name, Buffer.from('/')]))
     this.range = { from, to: prefixEnd(from) }
     this.#host = host
     this.#rules = rules
@@ -102,7 +103,7 @@ export class KeyQueue {
     resume: (existing: Uint8Array) => Uint8Array | undefined,
   ): Promise<Waiter | 'taken' | 'declined'> {
     const { conditions = [], reset = [] } = this.#rules
-    const key = Buffer.concat([this.range.from, Buffer.from(lease.toString(16))])
+    const key = unpooled(Buffer.concat([this.range.from, Buffer.from(lease.toString(16))]))
     const creation = {
       conditions: [isEmpty(only(key)), ...conditions],
       then: [putStep({ key, value, lease }), ...reset],

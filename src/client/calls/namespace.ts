@@ -4,6 +4,7 @@ import type { KeyEntry } from '../../wire/types.ts'
 import { type Bytes, keyBytes, prefixBytes, type SizeLimits, lookupKey } from './arguments.ts'
 import { type WatchedChange, changeOf, Entry, type OwnBytes } from './results.ts'
 import { keyRange, type Range } from '../keys/scan.ts'
+import { unpooled } from '../../common/unpooled.ts'
 
 /**
  * Translates between the caller's keys and the store's: validates keys and adds the prefix on the way in, and strips
@@ -20,7 +21,7 @@ export class Namespace {
 
   /** Returns a namespace nested in this one. */
   nested(prefix: Bytes): Namespace {
-    return new Namespace(this.limits, this.key(prefixBytes(prefix)))
+    return new Namespace(this.limits, unpooled(this.key(prefixBytes(prefix))))
   }
 
   // ---- to the store ----

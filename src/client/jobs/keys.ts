@@ -1,4 +1,5 @@
 import { InvalidArgumentError, PermissionDeniedError } from '../../common/errors.ts'
+import { unpooled } from '../../common/unpooled.ts'
 import {
   detailsIn,
   detailsKey,
@@ -25,7 +26,8 @@ export function checkJobId(id: string): void {
 }
 
 export function storedJob(namespace: Namespace, id: string, rememberMs: number): StoredJob {
-  return { recordKey: namespace.key(recordKey(id)), detailsKey: namespace.key(detailsKey(id)), rememberMs }
+  const keyOf = (key: string): Uint8Array => unpooled(namespace.key(key))
+  return { recordKey: keyOf(recordKey(id)), detailsKey: keyOf(detailsKey(id)), rememberMs }
 }
 
 /** False if the record's key does not exist. Throws InvalidArgumentError if it holds anything but a record. */

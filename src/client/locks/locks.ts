@@ -1,4 +1,5 @@
 import { AbortedError, type BalsaError } from '../../common/errors.ts'
+import { unpooled } from '../../common/unpooled.ts'
 import { anyOf } from '../calls/abort-signals.ts'
 import type { Lease } from '../leases/leases.ts'
 import { type AcquiredTurn, keyGoneError, type QueueClient, type Waiter, waitUntilGone } from './queue.ts'
@@ -122,7 +123,7 @@ export class Turn {
 
   /** @internal */
   holderIn(namespace: Namespace): Holder {
-    return { key: namespace.key(this.key), lease: BigInt(this.leaseId), token: this.token }
+    return { key: unpooled(namespace.key(this.key)), lease: BigInt(this.leaseId), token: this.token }
   }
 
   /**

@@ -1,5 +1,6 @@
 import type { Timer } from '../../common/clock.ts'
 import { type BalsaError, InvalidArgumentError, WrongClusterError } from '../../common/errors.ts'
+import { unpooled } from '../../common/unpooled.ts'
 import type { MessageStream, StreamStatus } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
 import { toError } from '../../wire/errors/error-detail.ts'
@@ -151,7 +152,8 @@ export class FeedStream implements SearchOwner {
     this.#recordActivity(feed)
     let response: WatchResponse
     try {
-      response = watchResponse.decode(bytes)
+      // The events are views of the message, and stay buffered until the caller consumes them.
+      response = watchResponse.decode(unpooled(bytes))
     } catch (error) {
       if (!(error instanceof WireError)) throw error
       return this.#lost(feed, 'down')

@@ -5,6 +5,7 @@ import {
   TimeoutError,
   UnavailableError,
 } from '../../common/errors.ts'
+import { unpooled } from '../../common/unpooled.ts'
 import { type KeyRange, WHOLE_RANGE } from '../../wire/keys/range.ts'
 import type { ReadResult } from '../../wire/keys/reads.ts'
 import { type Bytes, checkOptions, checkRevision, checkSignal, checkTimeout } from '../calls/arguments.ts'
@@ -94,7 +95,7 @@ export class OpenWatches {
       signal,
     } = checkOptions(options, OPTIONS) ?? {}
     const spec = {
-      range: namespace.range(rangeToRead(range, namespace.limits)),
+      range: unpooledRange(namespace.range(rangeToRead(range, namespace.limits))),
       previous,
       times,
       silenceMs: checkSilence(timeoutMs),
@@ -177,6 +178,10 @@ interface FeedSpec {
   readonly times: boolean
   readonly silenceMs: number
   readonly tokenWaitMs: number
+}
+
+function unpooledRange({ from, to }: KeyRange): KeyRange {
+  return { from: unpooled(from), to: to && unpooled(to) }
 }
 
 function feedKey({ range: { from, to }, previous, times, silenceMs }: FeedSpec): string {

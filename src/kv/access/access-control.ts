@@ -6,6 +6,7 @@ import { NO_LIMITS } from '../limit-changes.ts'
 import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 import { type ErrorDetail, refusal } from '../../wire/errors/error-detail.ts'
 import { partitionPoint } from '../../common/binary-search.ts'
+import { unpooled } from '../../common/unpooled.ts'
 import { type CallerIdentity, nameOf, unauthenticated, bindingsOf } from './identity.ts'
 import { KeyRangeSet } from './key-ranges.ts'
 import type { RequiredPermissions } from './permissions.ts'
@@ -61,7 +62,7 @@ export class AccessControl {
    * many changes.
    */
   get encoded(): Uint8Array {
-    return (this.#encoded ??= accessTable.encode(this.table))
+    return (this.#encoded ??= unpooled(accessTable.encode(this.table)))
   }
 
   get checksum(): number {

@@ -1,4 +1,5 @@
 import { type Clock, timeOfDay } from '../../common/clock.ts'
+import { unpooled } from '../../common/unpooled.ts'
 import type { AccessControl } from '../../kv/access/access-control.ts'
 import {
   EXPIRED_TOKEN,
@@ -124,7 +125,14 @@ export class TokenVerifier {
     if (keys.includes(undefined) || !matchesPassword(token, password)) return INVALID_TOKEN
     const failure =
       wasVerified || isOldKind(token) ? undefined : this.#checkSignature(token, keys[0]!.publicKey)
-    return failure ?? { ...token, lease: leaseOf(token, password), revokedAtMs, version: this.#version }
+    return (
+      failure ?? {
+        ...withOwnBytes(token),
+        lease: leaseOf(token, password),
+        revokedAtMs,
+        version: this.#version,
+      }
+    )
   }
 
   #endOfOldKind(): number {
@@ -161,6 +169,17 @@ export class TokenVerifier {
     this.#waits.set(hash, BEHIND)
     this.#clock.after(WAIT_MS, () => this.#waits.delete(hash))
     return this.identityOf(authorization, hash)!
+  }
+}
+
+function withOwnBytes(token: ParsedToken): ParsedToken {
+  return {
+    ...token,
+    cluster: unpooled(token.cluster),
+    mac: unpooled(token.mac),
+    passwordTag: unpooled(token.passwordTag),
+    signature: unpooled(token.signature),
+    signed: unpooled(token.signed),
   }
 }
 

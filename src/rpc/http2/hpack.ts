@@ -1,4 +1,5 @@
 import { ConnectionError, ErrorCode } from './frames.ts'
+import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 
 /** A header field. */
 export type Field = readonly [name: string, value: string]
@@ -99,7 +100,7 @@ export class HeaderDecoder {
   #fields: Field[] = []
   #tableBytes = 0
   #maxTableBytes = TABLE_BYTES
-  #block: Buffer = Buffer.alloc(0)
+  #block: Buffer = NO_BYTES
   #at = 0
   #end = 0
   /** Incremented on every change to the dynamic table. While it is unchanged, identical blocks decode identically. */
@@ -133,6 +134,8 @@ export class HeaderDecoder {
         fields.push(field)
       }
     }
+    // The block is a whole chunk from the socket, which an idle connection must not keep.
+    this.#block = NO_BYTES
     return { fields, isTruncated }
   }
 

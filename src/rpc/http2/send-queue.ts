@@ -244,7 +244,8 @@ class Outbox {
   detach(): void {
     this.#socket = undefined
     this.#chunks = []
-    this.#from = this.#to
+    this.#slab = this.#openSlab = NO_BYTES
+    this.#from = this.#to = 0
     this.#bytes = 0
     this.#openStream = 0
   }
@@ -351,7 +352,10 @@ class Outbox {
   #reserve(bytes: number): void {
     if (this.#slab.length - this.#to >= bytes) return
     this.#sealChunk()
-    this.#slab = Buffer.allocUnsafe(Math.max(this.#slabBytes, bytes))
+    const size = Math.max(this.#slabBytes, bytes)
+    // A socket that is backed up keeps each write, and with a view each would keep a whole pool.
+    const isBackedUp = this.#socket !== undefined && this.#socket.writableLength > 0
+    this.#slab = isBackedUp ? Buffer.allocUnsafeSlow(size) : Buffer.allocUnsafe(size)
     this.#slabBytes = Math.min(2 * this.#slabBytes, MAX_SLAB_BYTES)
     this.#from = 0
     this.#to = 0

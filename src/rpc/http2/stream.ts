@@ -369,7 +369,8 @@ export class Http2Stream implements Sender {
     if (length > MAX_FRAME_BYTES || bytes.length >= SHARED_BYTES) return false
     if (chunk.buffer === undefined && chunk.bytes.length >= SHARED_BYTES) return false
     if (chunk.buffer === undefined || chunk.buffer.length < length) {
-      chunk.buffer = Buffer.allocUnsafe(Math.min(2 * length, MAX_FRAME_BYTES))
+      // The peer may never read it, and a view would keep a whole pool, which no backlog counts.
+      chunk.buffer = Buffer.allocUnsafeSlow(Math.min(2 * length, MAX_FRAME_BYTES))
       chunk.buffer.set(chunk.bytes)
     }
     chunk.buffer.set(bytes, chunk.bytes.length)

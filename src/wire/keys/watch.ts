@@ -43,7 +43,8 @@ export const MAX_KEY_FILTER_BYTES = 128 * CHECKSUM_BYTES
 /** The CRC-32 of each key, big-endian. Undefined if there are too many. */
 export function keyFilterOf(keys: readonly Uint8Array[]): Uint8Array | undefined {
   if (keys.length * CHECKSUM_BYTES > MAX_KEY_FILTER_BYTES) return undefined
-  const filter = Buffer.allocUnsafe(keys.length * CHECKSUM_BYTES)
+  // Not from Node's pool, because it is kept as long as its watch.
+  const filter = Buffer.alloc(keys.length * CHECKSUM_BYTES)
   for (const [i, key] of keys.entries()) filter.writeUInt32BE(crc32(key), i * CHECKSUM_BYTES)
   return filter
 }

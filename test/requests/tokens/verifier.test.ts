@@ -34,6 +34,7 @@ import {
   type TokenOrigin,
 } from '../../../src/wire/access/token.ts'
 import { forgedToken, macWith } from '../../support/forged-token.ts'
+import { assertKeepsNoPools } from '../../support/garbage.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 
 const NOW = 1_800_000_000_000
@@ -120,6 +121,14 @@ for (const [kind, issue] of Object.entries({ signed, old: (claims: TokenClaims) 
       assert.equal(node.userOf(token), ANNE.name)
       node.nowMs = END
       assert.equal(node.userOf(token), EXPIRED_TOKEN)
+    })
+
+    it("keeps no views of Node's buffer pool while it is cached", async () => {
+      const node = new Node()
+      await assertKeepsNoPools((i) => {
+        assert.equal(node.userOf(issue({ ...ANNE, expiresAtMs: END + i * 1000 })), ANNE.name)
+        return node
+      })
     })
 
     it('lives as long as its lease if it is renewable', () => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { ConnectionError, ErrorCode } from '../../../src/rpc/http2/frames.ts'
 import { encodeHeaders, HeaderDecoder, type Field, decodeHuffman } from '../../../src/rpc/http2/hpack.ts'
+import { countSurvivors } from '../../support/garbage.ts'
 
 /** Decodes a block, written in hexadecimal, as `name: value` lines. */
 function decoded(decoder: HeaderDecoder, hex: string, maxBytes = 16_384): string[] {
@@ -204,5 +205,18 @@ describe('HPACK', () => {
       const bytes = Uint8Array.from(padded.match(/.{8}/g)!, (each) => parseInt(each, 2))
       assert.equal(decodeHuffman(bytes, 0, bytes.length), String.fromCharCode(byte), `byte ${byte}`)
     }
+  })
+})
+
+describe('a header decoder', () => {
+  it("does not keep the socket's chunk that held its last block", async () => {
+    const decoder = new HeaderDecoder()
+    const decodeChunk = (): WeakRef<object> => {
+      const chunk = Buffer.alloc(65_536, 0x82)
+      decoder.decode(chunk, 0, 1, Infinity)
+      return new WeakRef(chunk.buffer)
+    }
+    assert.equal(await countSurvivors([decodeChunk()]), 0)
+    assert.deepEqual(decoded(decoder, '82'), [':method: GET'])
   })
 })

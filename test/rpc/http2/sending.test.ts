@@ -1,8 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Flag, FrameType, MAX_FRAME_BYTES, Setting } from '../../../src/rpc/http2/frames.ts'
+import { CONNECTION_LIMITS, FloodLimit } from '../../../src/rpc/http2/limits.ts'
+import { SendQueue } from '../../../src/rpc/http2/send-queue.ts'
 import type { Http2Stream } from '../../../src/rpc/http2/stream.ts'
 import { MessageWriter } from '../../../src/rpc/message-framing.ts'
+import { assertKeepsNoPools } from '../../support/garbage.ts'
 import { Accepted, frame, GREETING, REQUEST, settings, turn, uint32 } from './support.ts'
 
 const WINDOW = 2 ** 20
@@ -91,4 +94,28 @@ describe('many small messages in one turn', () => {
     await assertAllSent(accepted)
     assert.ok(accepted.socket.frames.length < 500, 'those that have waited share frames')
   })
+})
+
+describe('a socket that is backed up', () => {
+  it("keeps no views of Node's buffer pool for its small writes", async () => {
+    const accepted = new Accepted()
+    accepted.socket.stuck = true
+    accepted.receive(GREETING, frame(FrameType.Headers, Flag.EndHeaders, 1, REQUEST))
+    const { stream } = accepted.streams[0]!
+    await assertKeepsNoPools(() => {
+      stream.data(PREFIX, MESSAGE)
+      stream.flush()
+    })
+    assert.ok(accepted.socket.writableLength > 5 * MESSAGE.length)
+  })
+})
+
+describe('a closed connection', () => {
+  it("keeps no view of Node's buffer pool for its last frames", () =>
+    assertKeepsNoPools(() => {
+      const queue = new SendQueue(new FloodLimit(CONNECTION_LIMITS, { now: () => 0 }))
+      queue.raw(MESSAGE)
+      queue.stop()
+      return queue
+    }))
 })

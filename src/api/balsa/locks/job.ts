@@ -4,6 +4,7 @@ import { waiterKey } from '../../../coordination/lock-transactions.ts'
 import type { StartJobRequest } from '../../../wire/unary/locks.ts'
 import { checkWaiter } from './lock.ts'
 import { CallError, invalidCall } from './store.ts'
+import { unpooled } from '../../../common/unpooled.ts'
 
 /** A job, with one caller's keys in the queues of its locks. */
 export interface Job extends StoredJob {
@@ -19,13 +20,14 @@ export function jobOf(request: StartJobRequest): Job {
   if (lock === id) throw invalidCall("a job's lock must have a name that differs from the job's id")
   if (rememberForever && rememberMs > 0)
     throw invalidCall('set either remember_ms or remember_forever, not both')
+  const keyOf = (text: string): Uint8Array => unpooled(Buffer.from(text))
   return {
     request,
-    recordKey: Buffer.from(recordKey(id)),
-    detailsKey: Buffer.from(detailsKey(id)),
+    recordKey: keyOf(recordKey(id)),
+    detailsKey: keyOf(detailsKey(id)),
     rememberMs: rememberForever ? Infinity : rememberMs || DEFAULT_REMEMBER_MS,
-    idKey: Buffer.from(waiterKey(id, lease)),
-    namedKey: lock === '' ? undefined : Buffer.from(waiterKey(lock, lease)),
+    idKey: keyOf(waiterKey(id, lease)),
+    namedKey: lock === '' ? undefined : keyOf(waiterKey(lock, lease)),
   }
 }
 

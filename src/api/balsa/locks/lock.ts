@@ -19,6 +19,7 @@ import type { LockRequest, LockResponse, UnlockRequest, UnlockResponse } from '.
 import type { BlockingCaller } from '../../queue/blocking-caller.ts'
 import { KeyQueue, type QueueRules } from '../../queue/key-queue.ts'
 import { CallError, invalidCall, isTransient, type LockStore } from './store.ts'
+import { unpooled } from '../../../common/unpooled.ts'
 
 /** `Locks.Lock`. */
 export async function lock(
@@ -37,7 +38,8 @@ export async function lock(
     throw invalidCall('a shared lock cannot have a value: omit the mode or the value')
   if (permitsIn(request.value) > 1)
     throw invalidCall('a value of the form permits=N is reserved for semaphores: set permits instead')
-  const value = request.value.length > 0 ? request.value : Buffer.from(claimValue({ mode, permits }))
+  const value =
+    request.value.length > 0 ? request.value : unpooled(Buffer.from(claimValue({ mode, permits })))
   const holder = await takeTurn(store, { ...request, permits, value }, caller, (held) => held)
   if (holder === undefined)
     throw new CallError(refusal('LOCKED', `lock ${JSON.stringify(name)} is held by another client`))

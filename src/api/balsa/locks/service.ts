@@ -16,6 +16,7 @@ import { finishJob } from './finish-job.ts'
 import { lock, unlock } from './lock.ts'
 import { startJob } from './start-job.ts'
 import { CallError, invalidCall, isTransient, LockStore, type LockStoreDeps } from './store.ts'
+import { unpooled } from '../../../common/unpooled.ts'
 
 /** The routes of `balsa.v1.Locks`. The node that receives a call makes ordinary requests on the caller's behalf. */
 export function locksRoutes(deps: LockStoreDeps, guards: CallGuards): [string, UnaryRoute][] {
@@ -34,6 +35,7 @@ export function locksRoutes(deps: LockStoreDeps, guards: CallGuards): [string, U
     run: (store: LockStore, request: Request, caller: BlockingCaller) => Promise<Response>,
   ): [string, UnaryRoute] => {
     const respond = async (call: UnaryCall): Promise<void> => {
+      call.request = unpooled(call.request)
       const result = await run(store, request.decode(call.request), new BlockingCaller(call, guards))
       call.respond(response.encode(result))
     }

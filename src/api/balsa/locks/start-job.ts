@@ -1,4 +1,5 @@
 import { timeOfDay } from '../../../common/clock.ts'
+import { unpooled } from '../../../common/unpooled.ts'
 import { CANCELED } from '../../../requests/call-guard.ts'
 import {
   detailsIn,
@@ -73,7 +74,7 @@ class JobStart {
     this.#store = store
     this.#job = job
     this.#caller = caller
-    this.#namedValue = Buffer.from(`job ${request.id}`)
+    this.#namedValue = unpooled(Buffer.from(`job ${request.id}`))
     if (key === undefined) return
     const conditions = [hasLease({ key, lease: request.lease }), hasValue(key, this.#namedValue)]
     this.#releaseNamed.push({ type: 'transaction', conditions, then: [deleteStep(key)], otherwise: [] })

@@ -10,6 +10,7 @@ import type { Holder } from '../../../coordination/lock-transactions.ts'
 import { BlockingCaller } from '../../queue/blocking-caller.ts'
 import { EtcdQueue, isWaiter } from './queue.ts'
 import { type MethodHandler, serverStreamHandler, type EtcdStream } from '../calls.ts'
+import { unpooled } from '../../../common/unpooled.ts'
 
 const NOT_LEADER = new EtcdError(status.UNKNOWN, 'election: not leader')
 const NO_LEADER = new EtcdError(status.UNKNOWN, 'election: no leader')
@@ -91,7 +92,7 @@ export function observeHandler(node: EtcdNode, method: Method): (stream: EtcdStr
       // Returns no value, which each observer would hold for as long as the leader stays.
       const sendHead = async (previous: number | undefined) => {
         const { entry, revision } = await queue.head(blockingCaller, previous)
-        const leader = entry && { key: Buffer.from(entry.key), createRevision: entry.createRevision }
+        const leader = entry && { key: unpooled(entry.key), createRevision: entry.createRevision }
         return { leader, revision, sent: entry && send(responseOf(entry, revision)) }
       }
       for (let previous: number | undefined; ;) {

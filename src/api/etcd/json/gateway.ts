@@ -4,7 +4,7 @@ import { status } from '../../../rpc/status.ts'
 import { accountOf, readBody, type PlainRequest, type PlainResponse } from '../../../rpc/plain-request.ts'
 import { authorizationIn, needsLeader, traceIn } from '../../../rpc/caller-headers.ts'
 import type { CallStatus } from '../../../rpc/trailers.ts'
-import { type OutgoingMessage, sizeOf } from '../../../rpc/message-framing.ts'
+import { concatParts, type OutgoingMessage, sizeOf } from '../../../rpc/message-framing.ts'
 import { Priority } from '../../../common/scheduler.ts'
 import type { ResponseBody, UnaryCall } from '../../../rpc/unary-call.ts'
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../admin/maintenance.ts'
@@ -24,6 +24,8 @@ import { unhealthyReason } from '../admin/health.ts'
 import { type ErrorHandler, guarded, INTERNAL_MESSAGE } from '../../../common/error-handler.ts'
 import { GuardedListener } from '../../../rpc/guarded-listener.ts'
 import { AbortedError } from '../../../common/errors.ts'
+import { unpooled } from '../../../common/unpooled.ts'
+import { SHARED_BYTES } from '../../../wire/encoding/vector-writer.ts'
 
 /** Request bodies of up to this many bytes are always accepted, regardless of the settings. */
 const MIN_BODY_LIMIT = 4 * 1024 * 1024
@@ -373,7 +375,10 @@ class JsonStream extends CountedCall implements EtcdStream {
     this.account?.touch()
     this.sentBytes += sizeOf(message)
     this.#writeHead(200)
-    this.#body.addAsSingleChunk(() => this.#toLine(message), sizeOf(message) + MESSAGE_OVERHEAD)
+    // Behind other messages, it may wait for as long as the client does not read. Watches share the large ones.
+    const needsCopy = this.#body.waitingBytes > 0 && sizeOf(message) < SHARED_BYTES
+    const queued = needsCopy ? unpooled(concatParts(message)) : message
+    this.#body.addAsSingleChunk(() => this.#toLine(queued), sizeOf(queued) + MESSAGE_OVERHEAD)
   }
 
   end(): void {
