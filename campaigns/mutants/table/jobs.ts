@@ -99,8 +99,8 @@ export const JOBS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/client/jobs/keys.ts',
-        find: 'namespace.key(detailsKey(id)), rememberMs',
-        replace: 'namespace.key(detailsKey(id)), rememberMs: Math.min(rememberMs, 86_400_000)',
+        find: 'keyOf(detailsKey(id)), rememberMs',
+        replace: 'keyOf(detailsKey(id)), rememberMs: Math.min(rememberMs, 86_400_000)',
       },
     ],
     caughtBy: tests('client/once'),
