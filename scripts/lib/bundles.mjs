@@ -24,7 +24,7 @@ const PREFER_ES_MODULES = { mainFields: ['module', 'main'], conditions: ['module
 export async function compile(root, dist, { sourcemap = true } = {}) {
   const esbuild = await import('esbuild')
   const files = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' }).filter(
-    (file) => file.endsWith('.ts') && !file.startsWith(join('console', 'ui')),
+    (file) => /(?<!\.d)\.ts$/.test(file) && !file.startsWith(join('console', 'ui')),
   )
   /** @param {{ path: string }} file @returns {import('esbuild').OnLoadResult} */
   const withJsImports = ({ path }) => ({
@@ -122,6 +122,10 @@ function sharedGrpc(file) {
       build.onResolve({ filter: /^@grpc\/grpc-js$/ }, () => ({ path: 'grpc', namespace }))
       build.onResolve({ filter: /./, namespace }, () => ({ external: true }))
       build.onLoad({ filter: /./, namespace }, () => ({ contents }))
+      // The exporter makes its own `require`, whose calls esbuild cannot see.
+      build.onLoad({ filter: /otlp-grpc-exporter-base.*\.mjs$/ }, ({ path }) => ({
+        contents: readFileSync(path, 'utf8').replaceAll('(/* @__PURE__ */ __require())(', 'require('),
+      }))
     },
   }
 }
