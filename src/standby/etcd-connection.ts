@@ -1,6 +1,5 @@
 import { isIP } from 'node:net'
-import { checkServerIdentity } from 'node:tls'
-import type { Client, ClientDuplexStream, Metadata, ServiceError } from '@grpc/grpc-js'
+import type { Client, ClientDuplexStream, Metadata, ServiceError, VerifyOptions } from '@grpc/grpc-js'
 import { dialTls } from '../client/access/credentials.ts'
 import { type Clock, sleep, timeOfDay } from '../common/clock.ts'
 import {
@@ -15,6 +14,7 @@ import { errors } from '../api/etcd/errors.ts'
 import { loadEtcdProtos, type Method, methodsOf } from '../api/etcd/messages.ts'
 import { splitAddress } from '../rpc/dialed-connection.ts'
 import type { SourceAccess } from './source.ts'
+import { credentialsForAddress } from '../workarounds/grpc-server-name.ts'
 import { loadPackage } from '../workarounds/load-package.ts'
 import { status } from '../rpc/status.ts'
 import type { StreamStatus } from '../rpc/message-stream.ts'
@@ -55,19 +55,17 @@ export class EtcdConnection {
   constructor(address: string, { tls, login }: SourceAccess, clock: Clock) {
     const { Client, credentials } = loadPackage('grpc')
     const { host } = splitAddress(address)
-    // grpc-js would send an IP address as the TLS server name, which RFC 6066 forbids. The certificate is still
-    // checked against the address.
-    const nameOverride = isIP(host) ? { 'grpc.ssl_target_name_override': 'etcd.invalid' } : {}
-    const security = tls
-      ? credentials.createFromSecureContext(dialTls(tls).context, {
-          checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
-        })
-      : credentials.createInsecure()
+    const secure = (options?: VerifyOptions) =>
+      credentials.createFromSecureContext(dialTls(tls!).context, options)
+    const security = !tls
+      ? credentials.createInsecure()
+      : isIP(host)
+        ? credentialsForAddress(host, secure)
+        : secure()
     this.#address = address
     const open = (channel: ChannelName): Client =>
       new Client(`dns:${address}`, security, {
         ...CHANNEL_OPTIONS,
-        ...nameOverride,
         'grpc-node.flow_control_window': CHANNELS[channel].windowBytes,
       })
     this.#clients = { main: open('main'), bulk: open('bulk') }

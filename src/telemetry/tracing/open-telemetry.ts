@@ -1,5 +1,6 @@
 // The build bundles the OpenTelemetry packages into this file. They are not installed in production, so no other file
 // may import them.
+import type { VerifyOptions } from '@grpc/grpc-js'
 import * as otel from '@opentelemetry/api'
 import { diagLogLevelFromString, setGlobalErrorHandler, W3CTraceContextPropagator } from '@opentelemetry/core'
 import {
@@ -18,6 +19,7 @@ import {
   TraceIdRatioBasedSampler,
   TracerProvider,
 } from '@opentelemetry/sdk-trace'
+import { isIP } from 'node:net'
 import { hostname } from 'node:os'
 import type { Logger } from 'pino'
 import { waitAtMost, systemClock } from '../../common/clock.ts'
@@ -27,6 +29,7 @@ import { type Span, type TracedApi, type TracedCaller, type Tracer, unsampledSpa
 import { throttle } from '../../transport/throttle.ts'
 import { type TraceContext, validTrace } from '../../wire/exchange/trace-context.ts'
 import type { ClusterRef } from '../../wire/types.ts'
+import { credentialsForAddress } from '../../workarounds/grpc-server-name.ts'
 import { loadPackage } from '../../workarounds/load-package.ts'
 import type { TracingSettings } from './otel-variables.ts'
 import { parentOf } from './propagators.ts'
@@ -117,11 +120,13 @@ function samplerOf({ ratio, followsParent }: TracingSettings['sampling']): Sampl
 
 async function exporterOptions({ protocol, tls }: TracingSettings): Promise<object> {
   if (tls === undefined) return {}
-  if (protocol !== 'grpc') return { keepAlive: true, httpAgentOptions: tls }
+  const { host, ca, cert, key } = tls
+  if (protocol !== 'grpc') return { keepAlive: true, httpAgentOptions: { ca, cert, key } }
   // The exporter accepts only the credentials of its own copy.
   const { credentials } = await import('@grpc/grpc-js')
+  const create = (options?: VerifyOptions) => credentials.createSsl(ca, key, cert, options)
   try {
-    return { credentials: credentials.createSsl(tls.ca, tls.key, tls.cert) }
+    return { credentials: isIP(host) ? credentialsForAddress(host, create) : create() }
   } catch (cause) {
     const advice = 'OTEL_EXPORTER_OTLP_CLIENT_KEY must be the key of the certificate, without a password'
     throw new Error(`${advice} (${(cause as Error).message})`, { cause })

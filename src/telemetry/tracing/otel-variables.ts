@@ -22,11 +22,17 @@ export interface TracingSettings {
   >
   /** Texts that must never be logged. */
   readonly secrets: readonly string[]
-  /** Undefined without TLS, or without files for it. The SDK would pass the files to OpenSSL as they were saved. */
-  readonly tls: TlsFiles | undefined
+  /** Undefined without TLS. The SDK would pass the files to OpenSSL as they were saved. */
+  readonly tls: TlsSettings | undefined
 }
 
-export type TlsFiles = Readonly<Record<'ca' | 'cert' | 'key', Buffer | undefined>>
+export interface TlsSettings {
+  /** The collector's name or IP address, without brackets. */
+  readonly host: string
+  readonly ca: Buffer | undefined
+  readonly cert: Buffer | undefined
+  readonly key: Buffer | undefined
+}
 
 const PROTOCOLS: readonly Protocol[] = ['http/protobuf', 'http/json', 'grpc']
 const PROPAGATORS = ['tracecontext', 'baggage', 'b3', 'b3multi', 'none']
@@ -116,7 +122,7 @@ export function readOtelVariables(
       attributeValueLengthLimit: attributeLimit(variables, 'VALUE_LENGTH', 1),
     },
     secrets: secrets.filter(({ length }) => length >= MIN_SECRET_LENGTH),
-    tls: tlsFilesOf(variables),
+    tls: tlsOf(variables, protocol, warn),
   }
 }
 
@@ -135,7 +141,11 @@ function attributeLimit(variables: Variables, kind: string, min: number): number
   return variables.integer(`OTEL_SPAN_ATTRIBUTE_${kind}_LIMIT`, min) ?? general
 }
 
-function tlsFilesOf(variables: Variables): TlsFiles | undefined {
+function tlsOf(
+  variables: Variables,
+  protocol: Protocol,
+  warn: (message: string) => void,
+): TlsSettings | undefined {
   const valueOf = (option: string): string | undefined =>
     otlp(option)
       .map((name) => variables.text(name))
@@ -143,9 +153,12 @@ function tlsFilesOf(variables: Variables): TlsFiles | undefined {
   const scheme = /^https?(?=:\/\/)/i.exec(valueOf('ENDPOINT') ?? 'http://')?.[0].toLowerCase()
   if (scheme === undefined ? valueOf('INSECURE') === 'true' : scheme === 'http') return undefined
   const [ca, cert, key] = PEM_OPTIONS.map(valueOf).map((path) => (path ? readPem(path) : undefined))
-  // Half of a pair is left to the SDK, which warns about it.
-  if ((cert === undefined) !== (key === undefined)) return undefined
-  return (ca ?? cert) && { ca, cert, key }
+  const host = urlOf(valueOf('ENDPOINT')!, protocol)!.hostname.replace(/^\[(.*)\]$/, '$1')
+  if ((cert === undefined) === (key === undefined)) return { host, ca, cert, key }
+  warn(
+    'using no client certificate: set both OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and OTEL_EXPORTER_OTLP_CLIENT_KEY',
+  )
+  return { host, ca, cert: undefined, key: undefined }
 }
 
 /** Warnings never quote a value, because a secret may have been put in the wrong variable. */

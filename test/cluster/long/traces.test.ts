@@ -89,7 +89,6 @@ async function grpcCollector(t: TestContext, tls?: ServerTls): Promise<string[]>
 }
 
 function sendTo(port: number, tls: ServerTls | undefined): void {
-  // grpc-js sends the host as the server's name, which cannot be an address.
   process.env.OTEL_EXPORTER_OTLP_ENDPOINT = `${tls ? 'https://localhost' : 'http://127.0.0.1'}:${port}`
 }
 
@@ -129,7 +128,6 @@ describe('traces', () => {
           peerListen,
           listen: '127.0.0.1:0',
           data: temporaryDirectory(),
-          warmUp: 'off',
           electionMs: '5000',
         }
         return startNode(resolveConfig({ flags, env: {} }).config, { logger, version: '', traces: true })
@@ -245,7 +243,7 @@ describe('traces', () => {
     }
     setFile('CLIENT_CERTIFICATE', (await authority.issue('n1', { use: 'client' })).cert)
     await sendOne()
-    assert.match(log, /cannot send traces.* private key/)
+    assert.match(log, /using no client certificate: set both .*cannot send traces/s)
     setFile('CLIENT_KEY', tls.key)
     assert.equal(await start(), undefined)
     assert.match(log, /tracing disabled: OTEL_EXPORTER_OTLP_CLIENT_KEY must be/)
@@ -276,7 +274,7 @@ describe('traces', () => {
     process.env.OTEL_RESOURCE_ATTRIBUTES = 'host.name=ours'
     const peers = await peersOf(1)
     const [id, peerListen] = peers.split('=')
-    const flags = { id, peers, peerListen, listen: '127.0.0.1:0', data: temporaryDirectory(), warmUp: 'off' }
+    const flags = { id, peers, peerListen, listen: '127.0.0.1:0', data: temporaryDirectory() }
     const node = await startNode(resolveConfig({ flags, env: {} }).config, {
       logger,
       version: '',
