@@ -19,7 +19,6 @@ const FLAGS = {
   cacheBytes: '1MiB',
   logTailBytes: '1MiB',
   checkpointIntervalMs: '500',
-  warmUp: 'off',
 }
 
 export interface KeyMemory {

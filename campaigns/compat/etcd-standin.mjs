@@ -26,7 +26,6 @@ const flags = {
   '--peer-listen': addressOf(text('listen-peer-urls')),
   '--peers': members.map((url) => `${idOf(url)}=${addressOf(url)}`).join(','),
   // A test has only ten seconds to start three nodes.
-  '--warm-up': 'off',
 }
 process.argv.splice(2, Infinity, 'serve', ...Object.entries(flags).flat())
 void reportWhenReady()

@@ -149,7 +149,7 @@ export const etcdAlerts: Suite = {
 async function scrapeAsEtcd(program: string, checks: Checks): Promise<void> {
   const alerts = readFileSync(join(ETCD_MIXIN, 'alerts.yaml'), 'utf8')
   const dashboard = readFileSync(join(ETCD_MIXIN, 'dashboard.json'), 'utf8')
-  const flags = { '--etcd-metrics': 'on', '--warm-up': 'off', '--checkpoint-interval-ms': '1000' }
+  const flags = { '--etcd-metrics': 'on', '--checkpoint-interval-ms': '1000' }
   await using cluster = await TestCluster.start({ nodes: 3, flags, ...ETCD_TIMING })
   const config = {
     global: { scrape_interval: '1s', evaluation_interval: '1s' },

@@ -36,7 +36,6 @@ export async function startSecureCluster(): Promise<SecureCluster> {
     '--tls-key': node.key,
     '--tls-ca': node.ca,
     '--tls-client-auth': 'on',
-    '--warm-up': 'off',
   }
   const cluster = await TestCluster.start({ tls, flags })
   const endpoints = cluster.nodes.map(({ clientAddress }) => clientAddress)

@@ -13,7 +13,6 @@ const FLAGS: Flags = {
   '--write-mode': 'nilext',
   '--min-free-bytes': '0',
   '--stop-wait-ms': '0',
-  '--warm-up': 'off',
 }
 
 /** A node with a disk of its own. */

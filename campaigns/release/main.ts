@@ -258,7 +258,7 @@ function emulatorObstacle(): string | false {
 
 /** An emulated program takes many times as long, so the timeouts are longer too. */
 function emulateTutorial(): Promise<void> {
-  const env = { ...BARE, BALSA_WARM_UP: 'off', BALSA_ELECTION_MS: '5000' }
+  const env = { ...BARE, BALSA_ELECTION_MS: '5000' }
   const program = [...EMULATOR, executable('arm64'), '--timeout', '60s']
   return followTutorial({ program, env, timeoutMs: 300_000 })
 }

@@ -20,7 +20,6 @@ const SETTINGS = {
   BALSA_CHECKPOINT_INTERVAL_MS: '500',
   BALSA_LOG_KEEP_BYTES: '16KiB',
   BALSA_LOG_TAIL_BYTES: '16KiB',
-  BALSA_WARM_UP: 'off',
 }
 
 /** A round under faults that did less than this proves too little. Its faults wait for writes, so load does not matter. */
@@ -67,7 +66,7 @@ export function runRound(options: RoundOptions): Promise<RoundResult> {
 /** Runs checker/deadlines.go against a new cluster without faults. */
 export function runDeadlineRound(checker: string, cli?: string): Promise<RoundResult> {
   return runInNewDirectory(async (dir) => {
-    await using cluster = await FaultyCluster.start(dir, { cli, env: { BALSA_WARM_UP: 'off' } })
+    await using cluster = await FaultyCluster.start(dir, { cli })
     const args = ['--endpoints', cluster.endpoints.join(), '--deadlines']
     return JSON.parse(await run(checker, args, { timeoutMs: DEADLINE_ROUND_TIMEOUT_MS })) as Outcome
   })

@@ -64,11 +64,9 @@ export async function* runTestFiles(root, files, options) {
     if (options.grpcJs) args.push('--import', GRPC_JS)
     if (files.length > 1) args.push(BATCH)
     const stop = options.stopAtFailure ? 'at failure' : 'never'
-    // Hundreds of nodes start in the tests, and none of them needs to warm up.
-    const { BALSA_WARM_UP = 'off' } = process.env
     // Node reads all extra CAs at startup, which takes 100 ms for a full system bundle.
     const NODE_EXTRA_CA_CERTS = options.offline ? undefined : process.env.NODE_EXTRA_CA_CERTS
-    const env = { BALSA_TEST_EVENTS: events, BALSA_TEST_STOP: stop, BALSA_WARM_UP, NODE_EXTRA_CA_CERTS }
+    const env = { BALSA_TEST_EVENTS: events, BALSA_TEST_STOP: stop, NODE_EXTRA_CA_CERTS }
     const startedAt = Date.now()
     const runs = () => splitByFile(readEvents(events), startedAt)
     const deadline = () => (runs().at(-1)?.startedAt ?? startedAt) + options.timeoutMs

@@ -287,10 +287,6 @@ export const SETTINGS = Object.freeze({
     ['builtin', 'grpc-js'],
     'The gRPC implementation for traffic between nodes. A cluster may mix them.',
   ),
-  warmUp: onOff(
-    false,
-    'Warm up the JIT compiler once the node is idle. Infrequent requests get slightly faster, for more CPU and memory.',
-  ),
   audit: onOff(false, 'Log who changed what, regardless of the log level.'),
   metricsPrefixes: onOff(
     false,

@@ -51,11 +51,6 @@ export class RequestMeter {
     this.#failures.get(code)![notExecuted ? 'notExecuted' : 'unknown']++
   }
 
-  /** The number of requests across all methods. */
-  get total(): number {
-    return METHODS.reduce((sum, method) => sum + this.countOf(method), 0)
-  }
-
   countOf(method: MethodName): number {
     return this.#tallies[method].count[0]!
   }

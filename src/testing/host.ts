@@ -36,7 +36,7 @@ export interface Failure {
 }
 
 /** Fast elections, and no free space reserve, since other tests may fill the disk. */
-const DEFAULTS = { heartbeatMs: 30, electionMs: 300, minFreeBytes: 0, warmUp: 'off', logLevel: 'silent' }
+const DEFAULTS = { heartbeatMs: 30, electionMs: 300, minFreeBytes: 0, logLevel: 'silent' }
 
 interface Member {
   readonly clients: StablePort

@@ -345,6 +345,14 @@ describe('node configuration', () => {
     assert.equal(config.heartbeatMs, 100)
   })
 
+  it('refuses the warm-up, which was removed', () => {
+    assert.throws(
+      () => resolveConfig({ env: { BALSA_WARM_UP: 'on' } }),
+      /BALSA_WARM_UP is not a setting anymore/,
+    )
+    assert.throws(() => resolveConfig({ flags: { warmUp: 'on' } as object }), /unknown key "warmUp"/)
+  })
+
   it('recognizes other names for a setting, unless that setting is also set', () => {
     const meant = (name: string, more = {}): string[] =>
       resolveConfig({ env: { [name]: 'x' }, ...more }).warnings.map((text) => text.replace(/.* mean /, ''))
@@ -389,7 +397,7 @@ describe('node configuration', () => {
 
   describe('and the process heap', () => {
     const GIB = 1024 * MIB
-    // The heap limits of Node 20 on machines with 512 MiB, 2 GiB and 4 GiB.
+    // Heap limits of about half the memory of machines with 512 MiB, 2 GiB and 4 GiB.
     const [small, medium, large] = [259 * MIB, 1048 * MIB, 2096 * MIB]
 
     it('is accepted if everything that may be kept on the heap fits', () => {

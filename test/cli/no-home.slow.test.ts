@@ -37,7 +37,7 @@ describe('a user who has neither HOME nor an entry in /etc/passwd', needs(NAMESP
     const [port] = await reservePorts(1)
     const address = `127.0.0.1:${port}`
     const flags = ['--data', temporaryDirectory(), '--listen', address, '--peer-listen', '127.0.0.1:0']
-    const node = spawn('unshare', [...BALSA, 'serve', ...flags, '--warm-up=off'], { stdio: 'ignore' })
+    const node = spawn('unshare', [...BALSA, 'serve', ...flags], { stdio: 'ignore' })
     t.after(() => node.kill('SIGKILL'))
     const isReady = () =>
       fetch(`http://${address}/readyz`).then(

@@ -7,5 +7,5 @@ const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
 
 describe('docs/tutorial.md', needs('posix'), () => {
   it('works from the first command to the last', () =>
-    followTutorial({ program: [process.execPath, CLI], env: { ...process.env, BALSA_WARM_UP: 'off' } }))
+    followTutorial({ program: [process.execPath, CLI], env: process.env }))
 })

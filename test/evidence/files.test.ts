@@ -20,7 +20,6 @@ import type { NewRows } from '../../src/kv/rows/new-rows.ts'
 import type { RowDirectory } from '../../src/kv/rows/row-directory.ts'
 import { Rows } from '../../src/kv/rows/rows.ts'
 import type { StateReader } from '../../src/kv/types.ts'
-import { removeAbandoned } from '../../src/server/warm-up.ts'
 import { archiveIn, pruneAt, timeOf, write, writeBase } from '../backup/archive/support.ts'
 import { balsa } from '../cli/support/balsa.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -51,23 +50,6 @@ async function assertRemoves(
 const STAGED = `balsa.staged-${'0a'.repeat(16)}`
 
 testRows('files outside the storage layer', [
-  {
-    place: 'warm-up.ts',
-    evidence: 'an old directory with a generated name, and nothing in it but the data of n1 and n2',
-    cause: 'similar names in the temporary directory',
-    check: () =>
-      assertRemoves(
-        {
-          own: ['balsa-warm-up-aB3xYz/n1/identity'],
-          others: [
-            'balsa-warm-up-notes.txt',
-            'balsa-warm-up-backup/notes',
-            'balsa-warm-up-aB3xYz.copy/n1/log',
-          ],
-        },
-        removeAbandoned,
-      ),
-  },
   {
     place: 'directory-store.ts',
     evidence: 'an old file in .unfinished that is named by a UUID',

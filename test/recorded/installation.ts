@@ -67,7 +67,7 @@ export class Installation implements AsyncDisposable {
       ...['serve', '--data', data, '--cluster-name', clusterName, ...flags],
       ...(flags.includes('--id') ? [] : ['--id', 'n1']),
       ...(flags.includes('--peer-listen') ? [] : ['--peer-listen', `127.0.0.1:${peerPort}`]),
-      ...['--listen', address, '--min-free-bytes', '0', '--warm-up', 'off', '--log-level', 'fatal'],
+      ...['--listen', address, '--min-free-bytes', '0', '--log-level', 'fatal'],
     ]
     const env = { ...process.env, ...(await this.#env) }
     const child = spawn(process.execPath, [this.#program, ...args], { env, stdio: ['ignore', 2, 2] })

@@ -44,7 +44,7 @@ export async function launchLiveNode(
 ): Promise<LiveNode> {
   const addresses = { listen: '127.0.0.1:0', peerListen: '127.0.0.1:0' }
   const times = { heartbeatMs: '10', electionMs: '50' }
-  const flags = { id: 'n1', data: temporaryDirectory(), warmUp: 'off', ...addresses, ...times, ...settings }
+  const flags = { id: 'n1', data: temporaryDirectory(), ...addresses, ...times, ...settings }
   const { config } = resolveConfig({ flags, env: {} })
   const level = log && 'logLevel' in settings ? config.logLevel : 'silent'
   const logger = pino({ level, base: { node: flags.id } }, log)

@@ -23,7 +23,7 @@ export async function npmStart(
     process.execPath,
     [CLI, 'cluster', 'start', '--dir', dir, '--base-port', '0', ...flags],
     {
-      env: { ...process.env, BALSA_WARM_UP: 'off', ...env },
+      env: { ...process.env, ...env },
     },
   )
   const ended = once(child, 'exit')

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { ALLOCATOR_SETTINGS, nodeFlags } from '../../src/workarounds/node-flags.ts'
-import { flagsFor, HEAP_FLAGS, OPTIMIZER_FLAGS, QUIET_FLAGS } from '../../src/workarounds/v8-flags.ts'
+import { HEAP_FLAGS, OPTIMIZER_FLAGS } from '../../src/workarounds/v8-flags.ts'
 
 describe('the Node.js flags for a node', () => {
   it('keep the young generation small', () => {
@@ -22,12 +22,10 @@ describe('the Node.js flags for a node', () => {
     assert.deepEqual(nodeFlags([], '--no-warnings'), ['--max-semi-space-size=8'])
   })
 
-  it('that a node sets itself depend on the version', () => {
-    const counts = (flags: typeof HEAP_FLAGS) =>
-      ['20.19.0', '24.1.0', '26.0.0', '99.0.0'].map((version) => flagsFor(flags, version).length)
-    assert.deepEqual(counts(HEAP_FLAGS), [3, 4, 3, 3])
-    assert.deepEqual(counts(OPTIMIZER_FLAGS), [0, 0, 1, 0])
-    assert.deepEqual(counts(QUIET_FLAGS), [0, 2, 1, 0])
+  it('that a node sets itself are known to V8', () => {
+    const args = [...HEAP_FLAGS, ...OPTIMIZER_FLAGS, '-e', '']
+    const { status, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
+    assert.deepEqual([status, stderr], [0, ''])
   })
 
   it('are accepted by Node, including in NODE_OPTIONS as the image and the systemd unit use them', () => {

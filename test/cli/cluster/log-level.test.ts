@@ -34,7 +34,6 @@ describe('balsa log-level', () => {
       ...addresses,
       id: 'n1',
       data: temporaryDirectory(),
-      warmUp: 'off',
       audit: 'on',
       slowMs: '0',
     }

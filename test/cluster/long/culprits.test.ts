@@ -18,7 +18,7 @@ const LOOK_AFTER_MS = 2000
 
 describe('a cluster with 200 clients', () => {
   it('names the one that lists a large prefix and the one that hammers a key', async () => {
-    await using cluster = await TestCluster.start({ electionMs: 2000, flags: { '--warm-up': 'off' } })
+    await using cluster = await TestCluster.start({ electionMs: 2000 })
     const endpoints = cluster.nodes.map(({ clientAddress }) => clientAddress)
     // Reading from any node spreads a client's load over three connections, which makes it harder to find.
     await using lister = new BalsaClient({ endpoints, name: 'lister', readFrom: 'any', timeoutMs: 30_000 })

@@ -18,7 +18,6 @@ const TEST_FLAGS: Flags = {
   'election-ms': '500',
   'stop-wait-ms': '0',
   'min-free-bytes': '0',
-  'warm-up': 'off',
 }
 
 /** The pause between probes, and before a command is repeated. Many cells wait at once, and share one CPU. */

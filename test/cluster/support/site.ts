@@ -50,7 +50,7 @@ export class Site implements AsyncDisposable {
       listen: this.clientAddress(id),
       peerListen: this.peerAddress(id),
     }
-    const quick = { heartbeatMs: 30, electionMs: 300, minFreeBytes: 0, stopWaitMs: 0, warmUp: 'off' }
+    const quick = { heartbeatMs: 30, electionMs: 300, minFreeBytes: 0, stopWaitMs: 0 }
     const { config } = resolveConfig({ flags: { ...place, ...quick, ...settings }, env: {} })
     const write = (line: string) => void this.log.push(`${id}: ${(JSON.parse(line) as { msg: string }).msg}`)
     const node = await startNode(config, { logger: pino({}, { write }), version: '1' })

@@ -229,7 +229,7 @@ const results = await outsidePromises(() => {
   const leader = nodes.find(isLeader)!
   const follower = nodes.find((node) => node !== leader)!
   const key = Buffer.from('key')
-  // Like a node's warm-up, this gives frequent messages their generated codecs.
+  // This gives frequent messages their generated codecs.
   for (let i = 0; i < 500; i++) send(follower, 'Put', encode(key, key), WARM_UP_MS)
   // Only a key that has been read is cached.
   for (const node of [leader, follower]) send(node, 'Range', encode(key), WARM_UP_MS)
