@@ -67,7 +67,6 @@ export default {
     { from: { pathNot: RAFT }, to: { path: COMMON } },
     allow('^src/(backup|console|requests|server|standby|telemetry)/', '^src/resources/'),
     allow('^src/(backup|cli|requests|server|standby|storage|telemetry|tools)/', '^src/workarounds/'),
-    allow('^src/resources/packages/', '^src/workarounds/x25519-warning\\.ts$'),
     allow('^src/resources/packages/grpc-adapters\\.ts$', '^src/rpc/grpc-js/'),
     // Packages and Node's own modules.
     { from: { pathNot: RAFT }, to: { path: 'node_modules/' } },
@@ -102,7 +101,7 @@ export default {
       comment: 'No entry point imports this file. Delete it, or move it to test.',
       severity: 'error',
       from: { path: ENTRY_POINTS },
-      to: { path: '^src/', pathNot: ENTRY_POINTS, reachable: false },
+      to: { path: '^src/', pathNot: [ENTRY_POINTS, '\\.d\\.ts$'].flat(), reachable: false },
     },
   ],
   options: {

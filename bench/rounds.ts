@@ -63,7 +63,5 @@ function baseName(row: Row): string {
 }
 
 function groupBy(rows: readonly Row[], keyOf: (row: Row) => string): Row[][] {
-  const groups = new Map<string, Row[]>()
-  for (const row of rows) groups.set(keyOf(row), [...(groups.get(keyOf(row)) ?? []), row])
-  return [...groups.values()]
+  return [...Map.groupBy(rows, keyOf).values()]
 }

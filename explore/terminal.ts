@@ -78,8 +78,7 @@ export async function runPager(
     const lines = draw(position.at, output.columns, output.rows)
     output.write(`\x1b[H\x1b[J${lines.join('\r\n')}`)
   }
-  let quit = (): void => undefined
-  const done = new Promise<void>((resolve) => (quit = resolve))
+  const { promise: done, resolve: quit } = Promise.withResolvers<void>()
   const onKey = (_text: string | undefined, key: Key): void => {
     if (position.press(key)) show()
     else quit()

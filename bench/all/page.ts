@@ -10,7 +10,7 @@ const PAGE_BREAK = '\f'
 /** What a section was measured with. */
 export interface Origin {
   readonly commit: string
-  /** Such as v24.1.0. */
+  /** Such as v26.15.1. */
   readonly node: string
 }
 

@@ -4,7 +4,7 @@
 import { execFileSync, spawn, type SpawnOptionsWithoutStdio } from 'node:child_process'
 import { once } from 'node:events'
 import { cpSync, mkdirSync, realpathSync, rmSync, symlinkSync } from 'node:fs'
-import { constants } from 'node:os'
+import { convertProcessSignalToExitCode } from 'node:util'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { Command } from 'commander'
@@ -21,7 +21,7 @@ const command = new Command('npm run campaign -- bare-machine')
 const { skip } = needs('posix', 'clone')
 if (skip) command.error(`this campaign ${skip}`)
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
-  process.on(signal, () => process.exit(128 + constants.signals[signal]))
+  process.on(signal, () => process.exit(convertProcessSignalToExitCode(signal)))
 
 const machine = prepareMachine()
 const cluster = npm('start')

@@ -158,8 +158,7 @@ async function observe(client: BalsaClient, signal: AbortSignal): Promise<Observ
 /** The changes to each key, oldest first. */
 async function historyOf(client: BalsaClient, keys: readonly string[]): Promise<Map<string, Change[]>> {
   const histories = keys.map(async (key): Promise<[string, Change[]]> => {
-    const changes: Change[] = []
-    for await (const change of client.history(key)) changes.push(change)
+    const changes = await Array.fromAsync(client.history(key))
     return [key, changes.reverse()]
   })
   return new Map(await Promise.all(histories))

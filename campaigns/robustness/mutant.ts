@@ -31,7 +31,7 @@ export async function buildMutant(bug: Edit): Promise<string> {
     cpSync(join(ROOT, part), join(root, part), { recursive: true })
   symlinkSync(join(ROOT, 'node_modules'), join(root, 'node_modules'))
   for (const [file, source] of new SourceLocator(ROOT).edit([bug])) {
-    const { code } = await transform(source, { loader: 'ts', target: 'node20' })
+    const { code } = await transform(source, { loader: 'ts', target: 'node26' })
     const compiled = join(root, file.replace(/^src(.*)\.ts$/, 'dist$1.js'))
     writeFileSync(compiled, code.replaceAll(/(from "\.[^"]*)\.ts"/g, '$1.js"'))
   }

@@ -1,9 +1,10 @@
 import { spawn, spawnSync, type ChildProcess } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { constants, tmpdir } from 'node:os'
+import { tmpdir } from 'node:os'
 import { closeSync, openSync, readdirSync, readFileSync, unlinkSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
+import { convertProcessSignalToExitCode } from 'node:util'
 import type { Option } from 'commander'
 import { type CliContext, writeLines } from './context.ts'
 import { durationOption } from './input/option-values.ts'
@@ -140,7 +141,7 @@ export class Job {
       if (signal !== null || this.#lastSignal !== undefined) this.terminate(this.#graceMs)
       await this.#termination
       // As in shells, a signal is reported as 128 plus its number.
-      return { exitCode: code ?? 128 + constants.signals[signal!], signal: this.#lastSignal }
+      return { exitCode: code ?? convertProcessSignalToExitCode(signal!), signal: this.#lastSignal }
     } finally {
       this.#cancelSuspension()
       for (const [name, listener] of listeners) this.#context.signals.off(name, listener)

@@ -1,5 +1,5 @@
 import type { EventEmitter } from 'node:events'
-import { constants } from 'node:os'
+import { convertProcessSignalToExitCode } from 'node:util'
 
 /** The termination signals. SIGHUP is handled only with `withHangup`, because a node that it kills loses nothing. */
 export const SIGNALS = Object.freeze(['SIGINT', 'SIGTERM'] as const)
@@ -21,8 +21,7 @@ export function stopSignal(
   source: EventEmitter,
   options: { readonly withParent?: boolean; readonly withHangup?: boolean } = {},
 ): StopSignal {
-  let resolveReceived: (name: string) => void
-  const received = new Promise<string>((resolve) => (resolveReceived = resolve))
+  const { promise: received, resolve: resolveReceived } = Promise.withResolvers<string>()
   let repeat = () => {}
   let firstSignalAt: number | undefined
   const names = [
@@ -58,7 +57,7 @@ export function stopSignal(
 export function handleSignalsAsPid1(source: EventEmitter, exit: (code: number) => void): void {
   for (const name of SIGNALS) {
     source.on(name, () => {
-      if (source.listenerCount(name) === 1) exit(128 + constants.signals[name])
+      if (source.listenerCount(name) === 1) exit(convertProcessSignalToExitCode(name))
     })
   }
 }
@@ -69,12 +68,12 @@ export const DUPLICATE_SIGNAL_MS = 1000
 /** A signal interrupted the command. The message names the signal. */
 export class InterruptedError extends Error {
   override readonly name = 'InterruptedError'
-  /** 128 plus the signal number, as in shells. */
+  /** 128 plus the signal number, as in shells. A parent's `disconnect` has no number. */
   readonly exitCode: number
 
   constructor(signal: string) {
     super(`interrupted by ${signal}`)
-    this.exitCode = 128 + (constants.signals[signal as NodeJS.Signals] ?? 0)
+    this.exitCode = signal === 'disconnect' ? 128 : convertProcessSignalToExitCode(signal as NodeJS.Signals)
   }
 }
 

@@ -24,6 +24,7 @@ export function reasonOf(error: unknown): string {
   if (code === 'ENOENT' && syscall.startsWith('spawn')) return 'command not found'
   if (code === 'ENOTFOUND' || code === 'EAI_AGAIN') return 'cannot resolve the host name'
   if (code === 'EISDIR') return 'is a directory'
+  // `getSystemErrorMessage` needs a number, but grpc-js reveals only the code.
   return [...getSystemErrorMap().values()].find(([name]) => name === code)?.[1] ?? message
 }
 

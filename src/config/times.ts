@@ -1,3 +1,4 @@
+// The console runs this file in the browser, and Safari has Temporal only from 27.3 on.
 import { durationMs, TIME_UNITS as UNITS } from './duration.ts'
 
 const DAY = /(?<day>\d{4}-\d\d-\d\d|today|yesterday)/

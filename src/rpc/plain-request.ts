@@ -33,8 +33,6 @@ export interface PlainResponse extends Writable {
   readonly headersSent: boolean
   /** HTTP/1.1 only: true while Node applies chunked encoding to writes. */
   chunkedEncoding?: boolean
-  /** HTTP/1.1 only: null while an earlier response has the connection. */
-  readonly socket?: Writable | null
   /** Sets a header to send in addition to those passed to `writeHead`. */
   setHeader(name: string, value: string): unknown
   writeHead(status: number, headers: OutgoingHttpHeaders): unknown

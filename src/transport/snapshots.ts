@@ -106,12 +106,11 @@ interface Receiver {
  * receiver needs. It gives up after too long without progress.
  */
 class SnapshotSender implements SnapshotTransfer {
-  readonly done: Promise<boolean>
+  readonly #done = Promise.withResolvers<boolean>()
+  readonly done = this.#done.promise
   readonly #options: SnapshotStreamsOptions
   readonly #to: Receiver
   readonly #source: SnapshotSource
-  #resolve!: (delivered: boolean) => void
-  #reject!: (error: unknown) => void
   #attempt: Attempt | undefined
   #retryTimer: Timer | undefined
   #stallTimer: Timer | undefined
@@ -122,10 +121,6 @@ class SnapshotSender implements SnapshotTransfer {
     this.#options = options
     this.#to = to
     this.#source = source
-    this.done = new Promise((resolve, reject) => {
-      this.#resolve = resolve
-      this.#reject = reject
-    })
     this.#resetStallTimer()
     this.#connect()
   }
@@ -147,7 +142,7 @@ class SnapshotSender implements SnapshotTransfer {
       },
       ended: (delivered) => this.#end(delivered),
       failed: (error) => {
-        this.#reject(error)
+        this.#done.reject(error)
         this.#end(false)
       },
       broken: () => {
@@ -168,7 +163,7 @@ class SnapshotSender implements SnapshotTransfer {
     this.#stallTimer?.cancel()
     this.#retryTimer?.cancel()
     this.#attempt?.close()
-    this.#resolve(delivered)
+    this.#done.resolve(delivered)
   }
 }
 

@@ -22,8 +22,8 @@ export interface Heap {
 /**
  * Returns a function for a small, busy node to call, which collects garbage if buffers threaten the memory limit.
  *
- * Node.js 24 frees no buffer while a full collection is marking. If other processes keep V8's threads from running,
- * that takes half a second, in which large values leave several hundred megabytes of garbage.
+ * V8 does not know that limit. If other processes keep its threads from running, a full collection marks for long, and
+ * the garbage of large values piles up meanwhile.
  *
  * @param pauses receives the duration of each collection
  */

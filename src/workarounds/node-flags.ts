@@ -5,10 +5,7 @@
  */
 export const ALLOCATOR_SETTINGS: Readonly<Record<string, string>> = Object.freeze({ MALLOC_ARENA_MAX: '2' })
 
-/**
- * V8 lets the young generation grow to 32 MiB, or 128 MiB with Node 24 on a large machine. More than 16 MiB does not
- * make a node faster.
- */
+/** V8 lets the young generation grow with the machine's memory, but more than 16 MiB does not make a node faster. */
 const SEMI_SPACE_FLAG = '--max-semi-space-size'
 
 /**

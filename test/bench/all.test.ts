@@ -26,12 +26,12 @@ const ROOT = join(import.meta.dirname, '..', '..')
 describe('rewriting the performance page', () => {
   const EMPTY = '<!--measured-->\n<!--/measured-->\n\nA\n\n<!--a-->\n<!--/a-->\n\nB\n\n<!--b-->\n<!--/b-->\n'
   const save = (page: string, name: string, markdown: string, commit = 'c1'): string =>
-    withSection(page, { name, markdown }, { commit, node: 'v24.1.0' }, '2 cores')
+    withSection(page, { name, markdown }, { commit, node: 'v26.15.1' }, '2 cores')
 
   it('replaces one block and the commit, and leaves the rest alone', () => {
     assert.equal(
       save(save(EMPTY, 'a', 'old', 'c0'), 'a', 'new $&'),
-      '<!--measured-->\n\nMeasured on commit c1 with Node.js 24.1.0. The machine has 2 cores.\n\n<!--/measured-->\n\n' +
+      '<!--measured-->\n\nMeasured on commit c1 with Node.js 26.15.1. The machine has 2 cores.\n\n<!--/measured-->\n\n' +
         'A\n\n<!--a-->\n\nnew $&\n\n<!--/a-->\n\nB\n\n<!--b-->\n<!--/b-->\n',
     )
   })
@@ -40,9 +40,9 @@ describe('rewriting the performance page', () => {
     const mixed = save(save(EMPTY, 'a', '1'), 'b', '2', 'c2')
     assert.match(
       mixed,
-      /on commit c1 with Node.js 24.1.0 \(a\), and on commit c2 with Node.js 24.1.0 \(b\)\./,
+      /on commit c1 with Node.js 26.15.1 \(a\), and on commit c2 with Node.js 26.15.1 \(b\)\./,
     )
-    assert.match(save(mixed, 'a', '3', 'c2'), /Measured on commit c2 with Node.js 24.1.0\. /)
+    assert.match(save(mixed, 'a', '3', 'c2'), /Measured on commit c2 with Node.js 26.15.1\. /)
   })
 
   it('names the commit once when all sections have it', () => {
@@ -64,7 +64,7 @@ describe('rewriting the performance page', () => {
     await writePages(copy, filled)
     const page = await readPages(copy)
     assert.deepEqual(missingBlocks(page, names), [])
-    assert.match(page, /Measured on commit c1 with Node.js 24.1.0\. /)
+    assert.match(page, /Measured on commit c1 with Node.js 26.15.1\. /)
     assert.ok(page.includes('| Name | Value |\n| ---- | ----: |\n| a b  |     1 |'))
   })
 })

@@ -51,6 +51,15 @@ describe("a lock's signal", () => {
     assert.equal(await countSurvivors(timeouts), 1)
   })
 
+  it('follows the signal of a polyfill', async () => {
+    const stop = Object.assign(new EventTarget(), { aborted: false })
+    await using lock = await client.lock('polyfill', { stopSignal: stop as AbortSignal })
+    assert.equal(lock.signal.aborted, false)
+    stop.aborted = true
+    stop.dispatchEvent(new Event('abort'))
+    assert.equal(lock.signal.aborted, true)
+  })
+
   it('can be passed to a call while it is being aborted', async () => {
     const stop = new AbortController()
     let call: Promise<Lock> | undefined

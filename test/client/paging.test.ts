@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { collect } from '../../src/client/calls/listing.ts'
 import { BalsaClient } from '../../src/index.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 
@@ -90,7 +89,7 @@ describe('a prefix with bounds', () => {
     assert.equal(await client.count({ prefix: 'a/', from: 'b' }), 0)
     using mirror = await client.mirror(range)
     assert.deepEqual([...mirror.keys()], expected)
-    const changes = await collect(client.changes(range, { fromRevision: 1 }))
+    const changes = await Array.fromAsync(client.changes(range, { fromRevision: 1 }))
     assert.deepEqual(textsOf(changes).sort(), expected)
     const { succeeded } = await client.transaction({ if: [{ prefix: 'a/', from: 'a/5', exists: false }] })
     assert.ok(succeeded)

@@ -25,12 +25,7 @@ async function clusterWith(keys: readonly string[]) {
 
 /** Collects all items of an iteration while advancing the clock. */
 async function all<Item>(cluster: FakeCluster, items: AsyncIterable<Item>): Promise<Item[]> {
-  const gather = async (): Promise<Item[]> => {
-    const found: Item[] = []
-    for await (const item of items) found.push(item)
-    return found
-  }
-  const gathered = new Outcome(gather())
+  const gathered = new Outcome(Array.fromAsync(items))
   await cluster.clock.advance(500)
   if (gathered.error !== undefined) throw gathered.error
   assert.ok(gathered.settled, 'it ends')

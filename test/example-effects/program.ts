@@ -48,7 +48,7 @@ export async function commandFor({ name, kind, path, code }: Example, tree: stri
     external: [library],
     platform: 'node',
     format: 'esm',
-    target: 'node20',
+    target: 'node26',
     tsconfigRaw: { compilerOptions: { experimentalDecorators: true } },
   }
   const contents = code.replaceAll(/'127\.0\.0\.1:700\d'/g, 'process.env.BALSA_ENDPOINTS')

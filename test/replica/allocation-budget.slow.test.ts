@@ -16,7 +16,7 @@ import type { Responses } from './support/counted-cluster.ts'
 
 /** The size of a value, and how many are measured: enough to average out memory that is allocated in blocks. */
 const SIZES = [
-  // Its messages stay below 4 KiB, so that all versions of Node take them from the buffer pool.
+  // Node takes its messages from the buffer pool.
   { bytes: 3900, count: 66 },
   { bytes: 32_000, count: 16 },
   { bytes: 500_000, count: 3 },

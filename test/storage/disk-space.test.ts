@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { describe, it } from 'node:test'
-import { SpaceProbe, type SpaceProbeDeps } from '../../src/storage/disk-space.ts'
+import { SpaceProbe } from '../../src/storage/disk-space.ts'
 import { program, skipUnless } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
@@ -9,34 +9,21 @@ const GIB = 1024 ** 3
 
 describe('free disk space', () => {
   /** A 100 GiB disk with 10 GiB free, with 4 KiB blocks transferred 256 at a time, as on Docker Desktop mounts. */
-  const mount = { bsize: 1024 ** 2, blocks: (100 * GIB) / 4096, bavail: (10 * GIB) / 4096 }
-  const right = { freeBytes: 10 * GIB, totalBytes: 100 * GIB }
+  const mount = { bsize: 1024 ** 2, frsize: 4096, blocks: (100 * GIB) / 4096, bavail: (10 * GIB) / 4096 }
 
-  function finder(found: object, blockBytes: SpaceProbeDeps['blockBytes']): SpaceProbe {
-    return new SpaceProbe('/data', { statfs: () => Promise.resolve({ ...mount, ...found }), blockBytes })
+  function probeOf(inodes: { files: number; ffree: number }): SpaceProbe {
+    return new SpaceProbe('/data', () => Promise.resolve({ ...mount, ...inodes }))
   }
 
   it('is counted by block size, not transfer size', async () => {
-    const nobody = () => assert.fail('nobody needs to be asked')
-    assert.deepEqual(await finder({ frsize: 4096 }, nobody).space(), right)
-    assert.deepEqual(await finder({ bsize: 4096 }, nobody).space(), right)
-    let asked = 0
-    const older = finder({}, () => Promise.resolve(++asked && 4096))
-    for (let time = 0; time < 3; time++) assert.deepEqual(await older.space(), right)
-    assert.equal(asked, 1, 'it does not change')
-    const large = finder({ blocks: 100 * 1024, bavail: 10 * 1024 }, () => Promise.resolve(1024 ** 2))
-    assert.deepEqual(await large.space(), right)
-  })
-
-  it('is underestimated if the block size is unknown', async () => {
-    assert.deepEqual(await finder({}, () => Promise.reject(new Error('ENOENT'))).space(), right)
-    assert.deepEqual(await finder({}, () => Promise.resolve(Number.NaN)).space(), right)
+    const space = await probeOf({ files: 0, ffree: 0 }).space()
+    assert.deepEqual(space, { freeBytes: 10 * GIB, totalBytes: 100 * GIB })
   })
 
   it('includes inodes only where the file system has a limit', async () => {
     const inodesOf = async (files: number, ...samples: number[]) => {
-      const stats = { files, ffree: 0, frsize: 4096 }
-      const probe = finder(stats, () => assert.fail())
+      const stats = { files, ffree: 0 }
+      const probe = probeOf(stats)
       const found = []
       for (stats.ffree of samples) found.push((await probe.space()).freeInodes)
       return found

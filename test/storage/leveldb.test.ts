@@ -3,7 +3,7 @@ import { cpSync, readdirSync, readFileSync, rmSync, truncateSync, writeFileSync 
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { DamagedDataError } from '../../src/common/errors.ts'
-import { crc32c, maskedCrc32c } from '../../src/storage/leveldb/crc32c.ts'
+import { maskedCrc32c } from '../../src/storage/leveldb/crc32c.ts'
 import { CorruptFileError, readLiveFiles } from '../../src/storage/leveldb/files.ts'
 import { BLOCK_SIZE, RecordLogReader, type RecordLog } from '../../src/storage/leveldb/record-log.ts'
 import { decompressSnappy, verifyTable } from '../../src/storage/leveldb/table.ts'
@@ -27,7 +27,7 @@ describe('CRC32C', () => {
       for (let offset = 0; offset < 8; offset++) {
         const memory = new Uint8Array(new ArrayBuffer(48)).subarray(offset, offset + bytes.length)
         memory.set(bytes)
-        assert.equal(crc32c(memory), expected)
+        assert.equal(maskedCrc32c(memory, 0, memory.length), masked(expected))
       }
     }
   })
@@ -36,10 +36,15 @@ describe('CRC32C', () => {
     const bytes = Buffer.from(Array.from({ length: 300 }, (_, i) => (i * 7919) >>> 3))
     for (let start = 0; start < 20; start++) {
       for (let end = start; end < 300; end += 13)
-        assert.equal(crc32c(bytes, start, end), slowly(bytes, start, end))
+        assert.equal(maskedCrc32c(bytes, start, end), masked(slowly(bytes, start, end)))
     }
   })
 })
+
+/** As `Mask` in LevelDB's util/crc32c.h. */
+function masked(crc: number): number {
+  return (Math.floor(crc / 2 ** 15) + (crc % 2 ** 15) * 2 ** 17 + 0xa282_ead8) % 2 ** 32
+}
 
 function slowly(bytes: Uint8Array, start: number, end: number): number {
   let crc = -1

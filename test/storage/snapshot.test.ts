@@ -71,10 +71,8 @@ class Machine {
   }
 }
 
-async function all(snapshot: StateSnapshot): Promise<SnapshotChunk[]> {
-  const chunks = []
-  for await (const chunk of snapshot.chunks()) chunks.push(chunk)
-  return chunks
+function all(snapshot: StateSnapshot): Promise<SnapshotChunk[]> {
+  return Array.fromAsync(snapshot.chunks())
 }
 
 async function rowsOf(store: StateStore): Promise<[string, string][]> {

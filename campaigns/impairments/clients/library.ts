@@ -128,7 +128,6 @@ async function withNewClient(
 }
 
 async function drain(items: AsyncIterable<unknown>): Promise<void> {
-  const all = []
-  for await (const item of items) all.push(item)
+  const all = await Array.fromAsync(items)
   assert.ok(all.length > 0, 'the result is empty')
 }

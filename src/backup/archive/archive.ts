@@ -215,8 +215,7 @@ export class Archive {
    * @param segments in catalog order, without gaps
    */
   async writeMerged(span: Span & Pick<Segment, 'timeMs'>, segments: readonly Segment[]): Promise<void> {
-    const loaded: LoadedSegment[] = []
-    for await (const segment of this.#loadAll(segments)) loaded.push(segment)
+    const loaded = await Array.fromAsync(this.#loadAll(segments))
     if (!this.#encrypts && !loaded.some(({ content }) => formatOf(content) === Format.Pieces)) {
       const revisions = readRevisions(loaded, (segment) => this.#decode(segment.content, segment))
       return this.writeSegment(span, flatten(revisions))
@@ -409,8 +408,7 @@ export async function findArchives(store: ObjectStore, options: ArchiveOptions =
 }
 
 async function concat(content: Content): Promise<Buffer> {
-  const chunks: Uint8Array[] = []
-  for await (const chunk of content) chunks.push(chunk)
+  const chunks = await Array.fromAsync(content)
   return Buffer.concat(chunks)
 }
 

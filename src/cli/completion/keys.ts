@@ -69,8 +69,7 @@ async function readableChildrenOf(
     .flatMap((granted) => overlapOf(granted, start) ?? [])
   const found = await Promise.all(
     ranges.map(async (range) => {
-      const keys: Uint8Array[] = []
-      for await (const key of client.keys(range, { ...options, limit: MAX_KEYS })) keys.push(key)
+      const keys = await Array.fromAsync(client.keys(range, { ...options, limit: MAX_KEYS }))
       return withLastKey(keys, range, client, options)
     }),
   )

@@ -35,15 +35,22 @@ export function notationOf({ hex, base64 }: NotationFlags): Notation {
 export function decode(text: string, notation: Notation): Uint8Array {
   if (notation === 'utf8') return Buffer.from(text, 'utf8')
   const compact = text.replaceAll(/\s/g, '')
-  const wellFormed =
-    notation === 'hex'
-      ? /^(?:[0-9A-Fa-f]{2})*$/.test(compact)
-      : /^[A-Za-z0-9+/_-]*={0,2}$/.test(compact) && compact.replace(/=+$/, '').length % 4 !== 1
-  if (!wellFormed) {
+  try {
+    return Buffer.from(notation === 'hex' ? Uint8Array.fromHex(compact) : fromAnyBase64(compact))
+  } catch {
     const example = notation === 'hex' ? '68656c6c6f' : 'aGVsbG8='
     throw new UsageError(`"${text}" is not valid ${notation}; for example, "hello" is ${example}`)
   }
-  return Buffer.from(compact, notation)
+}
+
+/** Accepts the standard and the URL-safe alphabet, with or without padding. */
+function fromAnyBase64(text: string): Uint8Array {
+  return Uint8Array.fromBase64(
+    text
+      .replace(/(?<!=)==?$/, '')
+      .replaceAll('-', '+')
+      .replaceAll('_', '/'),
+  )
 }
 
 export function encode(bytes: Uint8Array, notation: Notation): string {

@@ -1,3 +1,4 @@
+import { styleText } from 'node:util'
 import type { CliContext } from '../context.ts'
 import { escapeLine } from './escape.ts'
 
@@ -13,9 +14,10 @@ export interface Colors {
 export function createColors(context: Pick<CliContext, 'stdout' | 'env'>): Colors {
   const useColor = context.stdout.isTTY === true && (context.env.NO_COLOR ?? '') === ''
   const plain = escapeLine
-  const paint = (code: number) => (text: string) =>
-    useColor ? `\u001b[${code}m${plain(text)}\u001b[0m` : plain(text)
-  return { plain, good: paint(32), bad: paint(31), strong: paint(1) }
+  // Node would judge by the stream and the environment of this process, instead of the context's.
+  const paint = (style: 'green' | 'red' | 'bold') => (text: string) =>
+    useColor ? styleText(style, plain(text), { validateStream: false }) : plain(text)
+  return { plain, good: paint('green'), bad: paint('red'), strong: paint('bold') }
 }
 
 /** No colors and no escaping. */

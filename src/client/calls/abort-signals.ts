@@ -8,7 +8,7 @@ const SUBSCRIBERS = new WeakMap<AbortSignal, Subscribers>()
 
 /**
  * Calls `listener` when the signal is aborted, and returns a function that unsubscribes. All subscribers of a signal share
- * one event listener, because Node warns of a leak above ten.
+ * one event listener, because Node warns of a leak above ten, and takes quadratic time to add many.
  */
 export function listenForAbort(signal: AbortSignal, listener: () => void): () => void {
   const { entries, dispatch } = SUBSCRIBERS.get(signal) ?? attach(signal)
@@ -32,24 +32,20 @@ function attach(signal: AbortSignal): Subscribers {
   return subscribers
 }
 
-/**
- * A signal that is aborted as soon as one of the given ones is. They retain it until then, so include one that is
- * aborted when the work ends.
- *
- * `AbortSignal.any` is no substitute on Node 20: it never frees a result that has a listener, grows a long-lived source
- * with every call, and lets an `AbortSignal.timeout` be collected before it fires.
- */
+/** A signal that is aborted as soon as one of the given ones is. */
 export function anyOf(...signals: readonly (AbortSignal | undefined)[]): AbortSignal {
-  const sources = signals.filter((signal) => signal !== undefined)
-  if (sources.length === 1) return sources[0]!
-  const aborted = sources.find((source) => source.aborted)
-  if (aborted !== undefined) return aborted
-  const controller = new AbortController()
-  const subscriptions: (() => void)[] = sources.map((source) =>
-    listenForAbort(source, () => {
-      for (const unsubscribe of subscriptions) unsubscribe()
-      controller.abort(source.reason)
-    }),
-  )
-  return controller.signal
+  return AbortSignal.any(signals.filter((signal) => signal !== undefined).map(nativeOf))
+}
+
+const NATIVE_SIGNALS = new WeakMap<AbortSignal, AbortSignal>()
+
+/** Callers may pass the signal of a polyfill, which `AbortSignal.any` refuses. */
+function nativeOf(signal: AbortSignal): AbortSignal {
+  if ((signal as object) instanceof AbortSignal) return signal
+  if (signal.aborted) return AbortSignal.abort(signal.reason)
+  return NATIVE_SIGNALS.getOrInsertComputed(signal, () => {
+    const controller = new AbortController()
+    listenForAbort(signal, () => controller.abort(signal.reason))
+    return controller.signal
+  })
 }

@@ -12,12 +12,5 @@ export interface Listing<Item> extends AsyncIterable<Item> {
 
 /** Adds `toArray` to the iterable itself, so that a generator keeps `next` and `return`. */
 export function listingOf<Item>(items: AsyncIterable<Item>): Listing<Item> {
-  return Object.assign(items, { toArray: () => collect(items) })
-}
-
-/** Node.js 20 has no `Array.fromAsync`. */
-export async function collect<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
-  const array: Item[] = []
-  for await (const item of items) array.push(item)
-  return array
+  return Object.assign(items, { toArray: () => Array.fromAsync(items) })
 }

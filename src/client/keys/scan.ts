@@ -5,7 +5,6 @@ import type { ReadResult } from '../../wire/keys/reads.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { type Bytes, checkOptions, lookupKey, type ReadOptions, type SizeLimits } from '../calls/arguments.ts'
 import { InvalidArgumentError } from '../../common/errors.ts'
-import { collect } from '../calls/listing.ts'
 import type { PAGE_SIZER, PageSizer } from './page-growth.ts'
 
 /** @internal */
@@ -188,7 +187,7 @@ export class PagedScan<Item> implements Scan<Item> {
 
   /** Reads all items into memory. */
   toArray(): Promise<Item[]> {
-    return collect(this)
+    return Array.fromAsync(this)
   }
 
   #fetchPage(query: RangeQuery, remaining: number): Promise<ReadResult> {

@@ -22,7 +22,7 @@ export type Lines = Map<string, Line>
 export class Place {
   readonly #clock: Clock
   readonly #lines: readonly Line[]
-  #pass!: () => void
+  readonly #passed = Promise.withResolvers<void>()
   #wake: (() => void) | undefined
   #rechecksLeft = MAX_RECHECKS
   #hasTurn: boolean
@@ -39,8 +39,7 @@ export class Place {
       this.#progressBeforeTurn = this.progressAt
       this.#wake?.()
     })
-    const passed = new Promise<void>((resolve) => (this.#pass = resolve))
-    const last: Promise<void> = Promise.all([...earlier, passed]).then(() => {
+    const last: Promise<void> = Promise.all([...earlier, this.#passed.promise]).then(() => {
       for (const name of names) if (lines.get(name)?.last === last) lines.delete(name)
     })
     this.#lines = names.map((name) => {
@@ -110,6 +109,6 @@ export class Place {
   /** Lets the next call go ahead, once all earlier ones have left too. Idempotent. */
   leave(): void {
     this.#hasLeft = true
-    this.#pass()
+    this.#passed.resolve()
   }
 }

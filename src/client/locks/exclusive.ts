@@ -34,8 +34,7 @@ export type LockTask<Result> = ((lock: Lock) => Result) & { readonly permits?: u
  */
 export class RunningTasks {
   readonly #turns = new Set<Turn>()
-  #ended: Promise<void> | undefined
-  #onEnded: (() => void) | undefined
+  #ended: PromiseWithResolvers<void> | undefined
 
   get leaseIds(): ReadonlySet<string> {
     return new Set(Array.from(this.#turns, ({ leaseId }) => leaseId))
@@ -50,15 +49,15 @@ export class RunningTasks {
     } finally {
       await Promise.all(turns.map((turn) => turn[Symbol.asyncDispose]()))
       for (const turn of turns) this.#turns.delete(turn)
-      if (this.#turns.size === 0) this.#onEnded?.()
+      if (this.#turns.size === 0) this.#ended?.resolve()
     }
   }
 
   /** Tells all tasks to stop. If there are any, returns a promise that resolves once they have ended. */
   stop(): Promise<void> | undefined {
-    if (this.#turns.size > 0) this.#ended ??= new Promise((resolve) => (this.#onEnded = resolve))
+    if (this.#turns.size > 0) this.#ended ??= Promise.withResolvers()
     for (const turn of this.#turns) turn.stop(new AbortedError('the client is closed'))
-    return this.#ended
+    return this.#ended?.promise
   }
 }
 

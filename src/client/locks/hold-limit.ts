@@ -33,7 +33,7 @@ export function runWithinLimit<Result>(
 ): Result | Promise<Awaited<Result>> {
   const { maxHoldMs, runtime } = limit
   if (maxHoldMs === undefined) return task()
-  const { promise: abandoned, reject } = rejection()
+  const { promise: abandoned, reject } = Promise.withResolvers<never>()
   let timer = runtime.clock.after(maxHoldMs, () => {
     if (locks.every(({ wasReleased }) => wasReleased)) return
     const cause = overdueError(limit)
@@ -58,10 +58,4 @@ function overdueError({ label, maxHoldMs }: HoldLimit): AbortedError {
   return new AbortedError(`${label} reached its maximum hold time of ${maxHoldMs} ms`, {
     reason: 'MAX_HOLD_EXCEEDED',
   })
-}
-
-function rejection(): { promise: Promise<never>; reject: (error: Error) => void } {
-  let reject!: (error: Error) => void
-  const promise = new Promise<never>((_, fail) => (reject = fail))
-  return { promise, reject }
 }

@@ -429,8 +429,7 @@ export async function* watchFirstInQueue(
 }
 
 async function collect(scan: Scan<Entry>): Promise<QueuePage<Entry>> {
-  const entries: Entry[] = []
-  for await (const entry of scan) entries.push(entry)
+  const entries = await Array.fromAsync(scan)
   return { entries, revision: scan.revision! }
 }
 

@@ -238,14 +238,12 @@ export class Watch implements AsyncIterable<WatchedChange> {
   #currentRevision = 0
   #ended: { readonly error: BalsaError | undefined } | undefined
   #wake: (() => void) | undefined
-  #resolveBegun!: () => void
+  readonly #begun = Promise.withResolvers<void>()
   /**
    * Resolves once the starting revision is known. Without `fromRevision`, the watch is guaranteed to include only
    * writes that are made after that.
    */
-  readonly begun = new Promise<void>((resolve) => {
-    this.#resolveBegun = resolve
-  })
+  readonly begun: Promise<void> = this.#begun.promise
   /**
    * Called when `connected` may have changed.
    *
@@ -357,7 +355,7 @@ export class Watch implements AsyncIterable<WatchedChange> {
         const from = await this.#deps.start()
         if (this.#ended !== undefined) return
         this.#attach(this.#deps.subscribe(from))
-        this.#resolveBegun()
+        this.#begun.resolve()
       } catch (error) {
         // A watch outlasts any cluster outage.
         if (!(error instanceof TimeoutError) && !(error instanceof UnavailableError))
@@ -407,7 +405,7 @@ export class Watch implements AsyncIterable<WatchedChange> {
   #end(error: BalsaError | undefined): void {
     if (this.#ended !== undefined) return
     this.#ended = { error }
-    this.#resolveBegun()
+    this.#begun.resolve()
     this.#deps.signal?.removeEventListener('abort', this.#onAbort)
     this.#subscription?.feed.leave(this)
     this.#deps.onEnd(this)

@@ -216,8 +216,8 @@ export class ValueCache {
       this.#sift(slab, (header) => header)
     }
     if (this.#current === last.index) this.#current = slab.index % this.#slabs.length
-    // An idle node may not collect garbage for hours. Node.js 20 lacks this method.
-    if (last.offset === 0) (last.memory as { transfer?(length: number): unknown }).transfer?.(0)
+    // An idle node may not collect garbage for hours.
+    if (last.offset === 0) last.memory.transfer(0)
   }
 
   /** Reuses the next slab. It has room for `size` bytes afterward, unless that is for a scan. */

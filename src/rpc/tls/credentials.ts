@@ -1,4 +1,4 @@
-import { type X509Certificate, createPrivateKey } from 'node:crypto'
+import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readFile, stat } from 'node:fs/promises'
 import {
   createSecureContext,
@@ -143,7 +143,9 @@ export class Credentials implements DialTls {
     // Node's getPeerX509Certificate() removes a server's certificate from the connection, so a second call would find
     // none.
     const { raw, subject } = (socket.getPeerCertificate() ?? {}) as Partial<PeerCertificate>
-    if (raw === undefined || !this.#loaded.lists.some((list) => list.has({ raw }))) return
+    if (raw === undefined) return
+    const certificate = new X509Certificate(raw)
+    if (!this.#loaded.lists.some((list) => list.has(certificate))) return
     this.#deps.logger.info({ name: subject?.CN }, 'closed a connection: its certificate was revoked')
     socket.destroy()
   }

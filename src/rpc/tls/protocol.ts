@@ -10,7 +10,7 @@ const CLASSIC_GROUPS = 'X25519:P-256:P-384'
  */
 const HYBRID_GROUPS = `*X25519MLKEM768/*${CLASSIC_GROUPS}`
 
-/** Not probed: on Node.js 20, a rejected group stays in OpenSSL's error queue, and fails an unrelated call. */
+/** False under Bun, which has BoringSSL, and for a Node.js that uses the system's older OpenSSL. Both reject that list. */
 const HAS_HYBRID = /^(?:3\.(?:[5-9]|\d\d)|[4-9])\./.test(process.versions.openssl)
 
 /** The TLS options of clients and servers. */

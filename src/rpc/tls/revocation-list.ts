@@ -12,12 +12,12 @@ export class RevocationList {
   readonly issuedAt: number
   readonly expiresAt: number
   readonly #issuer: Buffer
-  readonly #serialNumbers: ReadonlySet<string>
+  readonly #serialNumbers: ReadonlySet<bigint>
 
   /** Throws if `pem` is not a revocation list in PEM format. */
   constructor(pem: string) {
     this.pem = pem
-    const [, ...signed] = fieldsOf(Buffer.from(pem.replaceAll(/-----.*?-----/g, ''), 'base64'), INTEGER)
+    const [, ...signed] = fieldsOf(Buffer.from(pem.replaceAll(/-----.*?-----/g, ''), 'base64'))
     const [issuer, issuedAt, next, ...rest] = signed
     if (issuer?.tag !== SEQUENCE || issuedAt === undefined) throw new Error('it is not a revocation list')
     const hasExpiry = next?.tag === UTC_TIME || next?.tag === GENERALIZED_TIME
@@ -27,7 +27,7 @@ export class RevocationList {
     this.expiresAt = hasExpiry ? timeOf(next) : Infinity
     this.#serialNumbers = new Set(
       entries?.tag === SEQUENCE
-        ? valuesIn(entries.content).map(({ content }) => valuesIn(content)[0]!.content.toString('hex'))
+        ? valuesIn(entries.content).map(({ content }) => integerOf(valuesIn(content)[0]!))
         : [],
     )
   }
@@ -38,17 +38,17 @@ export class RevocationList {
   }
 
   /** True if the list was issued by this authority. */
-  isIssuedBy({ raw }: Pick<X509Certificate, 'raw'>): boolean {
-    const [, , , , subject] = fieldsOf(raw, VERSION)
-    return subject!.whole.equals(this.#issuer)
+  isIssuedBy({ subjectName }: X509Certificate): boolean {
+    return subjectName.raw.equals(this.#issuer)
   }
 
   /** True if a certificate is revoked. */
-  has({ raw }: Pick<X509Certificate, 'raw'>): boolean {
-    const [serialNumber, , issuer] = fieldsOf(raw, VERSION)
-    return (
-      issuer!.whole.equals(this.#issuer) && this.#serialNumbers.has(serialNumber!.content.toString('hex'))
-    )
+  has({ issuerName, serialNumber }: X509Certificate): boolean {
+    // RFC 5280 forbids negative serial numbers, but some authorities have issued them.
+    const serial = serialNumber.startsWith('-')
+      ? -BigInt(`0x${serialNumber.slice(1)}`)
+      : BigInt(`0x${serialNumber}`)
+    return issuerName.raw.equals(this.#issuer) && this.#serialNumbers.has(serial)
   }
 }
 
@@ -56,8 +56,6 @@ const SEQUENCE = 0x30
 const INTEGER = 0x02
 const UTC_TIME = 0x17
 const GENERALIZED_TIME = 0x18
-/** The tag of a certificate's version. A revocation list's version is a plain integer. */
-const VERSION = 0xa0
 
 /** A DER value (ITU-T X.690). */
 interface DerValue {
@@ -67,12 +65,12 @@ interface DerValue {
   readonly whole: Buffer
 }
 
-/** The signed fields of a certificate or revocation list, excluding the version, which older formats omit. */
-function fieldsOf(der: Buffer, version: number): readonly DerValue[] {
+/** The signed fields of a revocation list, excluding the version, which older formats omit. */
+function fieldsOf(der: Buffer): readonly DerValue[] {
   const [outer] = valuesIn(der)
   const [signed] = valuesIn(outer?.content ?? der)
   const fields = valuesIn(signed?.content ?? der)
-  return fields[0]?.tag === version ? fields.slice(1) : fields
+  return fields[0]?.tag === INTEGER ? fields.slice(1) : fields
 }
 
 function valuesIn(der: Buffer): readonly DerValue[] {
@@ -91,6 +89,10 @@ function valuesIn(der: Buffer): readonly DerValue[] {
     at = end
   }
   return values
+}
+
+function integerOf({ content }: DerValue): bigint {
+  return BigInt.asIntN(8 * content.length, BigInt(`0x${content.toString('hex')}`))
 }
 
 /** Parses `YYMMDDhhmmssZ`, or the same with a four-digit year (RFC 5280, section 4.1.2.5). */

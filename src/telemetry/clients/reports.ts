@@ -192,10 +192,5 @@ function descending<Item>(items: readonly Item[], valueOf: (item: Item) => numbe
 }
 
 function groupBy<Item>(items: readonly Item[], keyOf: (item: Item) => string): Item[][] {
-  const groups = new Map<string, Item[]>()
-  for (const item of items) {
-    const key = keyOf(item)
-    if (groups.get(key)?.push(item) === undefined) groups.set(key, [item])
-  }
-  return [...groups.values()]
+  return [...Map.groupBy(items, keyOf).values()]
 }

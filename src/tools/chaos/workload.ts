@@ -77,8 +77,8 @@ export class Workload {
 
   /** Pauses the workload while `work` runs. */
   async rest<T>(work: () => Promise<T>): Promise<T> {
-    let done = () => {}
-    this.#paused = new Promise<void>((resolve) => (done = resolve))
+    const { promise, resolve: done } = Promise.withResolvers<void>()
+    this.#paused = promise
     try {
       while (this.#inFlight > 0) await pause(this.#options.clock, 5)
       return await work()

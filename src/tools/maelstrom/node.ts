@@ -49,12 +49,10 @@ export class MaelstromNode {
   #joined: Joined | undefined
   #pendingRequests = 0
   #onIdle: (() => void) | undefined
-  #fail!: (error: StopError) => void
+  readonly #failed = Promise.withResolvers<StopError>()
 
   /** Resolves with the reason if the node has to stop. */
-  readonly failed = new Promise<StopError>((resolve) => {
-    this.#fail = resolve
-  })
+  readonly failed = this.#failed.promise
 
   constructor(deps: MaelstromNodeDeps) {
     this.#deps = deps
@@ -152,7 +150,7 @@ export class MaelstromNode {
     const leaderTimeoutMs = 1.5 * electionMs
     const deps = { self: id, store: replica.store, status: () => replica.status }
     this.#joined = { ...member, id, router: new Router({ ...deps, reads, clock, leaderTimeoutMs, send }) }
-    void replica.stopped.then((error) => error && this.#fail(error))
+    void replica.stopped.then((error) => error && this.#failed.resolve(error))
     await replica.start('')
   }
 }

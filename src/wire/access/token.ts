@@ -28,10 +28,6 @@ export const KEY_BYTES = 32
 /** Separates token keys from anything else that may ever be derived from a password hash. */
 const PURPOSE = 'balsa token 1'
 
-/** The DER encodings of Ed25519 keys, up to the key itself (RFC 8410). */
-const PRIVATE_KEY_PREFIX = Buffer.from('302e020100300506032b657004220420', 'hex')
-const PUBLIC_KEY_PREFIX = Buffer.from('302a300506032b6570032100', 'hex')
-
 /** Stands for the old kind among a token's keys. */
 export const OLD_KIND = 'old'
 
@@ -96,9 +92,8 @@ const body = message<Body>({
 
 /** @param seed `KEY_BYTES` random bytes */
 export function signingKeyOf(seed: Uint8Array): SigningKey {
-  const key = Buffer.concat([PRIVATE_KEY_PREFIX, seed])
-  const privateKey = createPrivateKey({ key, format: 'der', type: 'pkcs8' })
-  const publicKey = createPublicKey(privateKey).export({ format: 'der', type: 'spki' }).subarray(-KEY_BYTES)
+  const privateKey = createPrivateKey({ key: seed, format: 'raw-private', asymmetricKeyType: 'ed25519' })
+  const publicKey = createPublicKey(privateKey).export({ format: 'raw-public' })
   return { id: idOf(publicKey), privateKey, publicKey }
 }
 
@@ -186,8 +181,8 @@ export function matchesPassword(token: ParsedToken, passwordHash: Uint8Array): b
 }
 
 export function isSignedBy({ signed, signature }: ParsedToken, publicKey: Uint8Array): boolean {
-  const key = Buffer.concat([PUBLIC_KEY_PREFIX, publicKey])
-  return verify(null, signed, { key, format: 'der', type: 'spki' }, signature)
+  const key = createPublicKey({ key: publicKey, format: 'raw-public', asymmetricKeyType: 'ed25519' })
+  return verify(null, signed, key, signature)
 }
 
 /**

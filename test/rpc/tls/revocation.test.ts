@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -11,6 +12,7 @@ import { RevocationList } from '../../../src/rpc/tls/revocation-list.ts'
 import type { DialTls } from '../../../src/rpc/tls/dialer.ts'
 import { exchangeMethod } from '../../../src/wire/services.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
+import { needs, program } from '../../support/needs.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { Authority, writeFiles, type Pair } from '../../support/tls/authority.ts'
 import { until } from '../../support/until.ts'
@@ -162,5 +164,29 @@ describe('a certificate revocation list', () => {
     const bytes = list!.pem.replaceAll(/-----.*?-----|\s/g, '')
     for (let length = 0; length < bytes.length; length += 4)
       assert.throws(() => new RevocationList(bytes.slice(0, length)), `a list of ${length} characters`)
+  })
+
+  it('matches serial numbers of any sign and length', needs(program('openssl')), async () => {
+    const cwd = temporaryDirectory()
+    const openssl = (words: string) =>
+      execFileSync('openssl', words.split(' '), { cwd, encoding: 'utf8', stdio: 'pipe' })
+    openssl('genpkey -algorithm ed25519 -out key')
+    // 128 and -128 differ only by a leading zero byte.
+    const serials = ['0', '1', '128', '-128', '-300', `0x${'ff'.repeat(19)}`]
+    const certificates = serials.map((serial) =>
+      openssl(`req -x509 -key key -subj /CN=ca -set_serial ${serial}`),
+    )
+    await writeFile(join(cwd, 'config'), '[ca]\ndefault_ca=own\n[own]\ndatabase=index\ndefault_md=default\n')
+    for (const revoked of certificates) {
+      await writeFile(join(cwd, 'index'), '')
+      await writeFile(join(cwd, 'cert'), revoked)
+      const ca = 'ca -config config -keyfile key -cert cert'
+      openssl(`${ca} -revoke cert`)
+      const list = new RevocationList(openssl(`${ca} -gencrl -crldays 1`))
+      assert.deepEqual(
+        certificates.filter((each) => list.has(new X509Certificate(each))),
+        [revoked],
+      )
+    }
   })
 })

@@ -129,9 +129,7 @@ export class BodyWriter {
     let hasRoom = true
     let [bytes, count] = [0, 0]
     // Otherwise Node would make the system call after this turn, where its time is not accounted for.
-    // If the response itself is corked, Node.js 22 may never emit `drain`.
-    const output = response.socket ?? response
-    output.cork()
+    response.cork()
     for (const message of this.#queue) {
       while (bytes < WRITE_BYTES && count < CHUNKS_PER_STEP) {
         const { done, value } = message.chunks.next()
@@ -147,7 +145,7 @@ export class BodyWriter {
     }
     this.steps++
     const drained = hasRoom ? undefined : new Promise<void>((resolve) => (this.#onDrain = resolve))
-    output.uncork()
+    response.uncork()
     return drained === undefined || this.#isClosed ? {} : { drained }
   }
 

@@ -113,8 +113,7 @@ class Shell {
   async #runUntilSignal(line: string, cancelSignal?: string): Promise<number | 'exit'> {
     const { signals, stdout } = this.#context
     let fatal: InterruptedError | undefined
-    let abandon: (code: 'exit') => void
-    const abandoned = new Promise<'exit'>((resolve) => (abandon = resolve))
+    const { promise: abandoned, resolve: abandon } = Promise.withResolvers<'exit'>()
     const listeners = [...SIGNALS, 'SIGHUP'].map((name) => {
       const baseListenerCount = signals.listenerCount(name) + 1
       const onSignal = (): void => {
