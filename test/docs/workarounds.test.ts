@@ -30,7 +30,12 @@ describe('docs/workarounds.md', () => {
   })
 
   it('fills every column', () => {
-    for (const row of ROWS) assert.equal(row.filter((cell) => cell !== '').length, 5, row[0])
+    for (const table of PAGE.match(/(?:^\|.*\n)+/gm)!) {
+      const [header, ...rows] = table.trim().split('\n')
+      const filledCells = (line: string): number =>
+        line.split('|').filter((cell) => cell.trim() !== '').length
+      for (const row of rows) assert.equal(filledCells(row), filledCells(header!), row)
+    }
   })
 
   it('names tests and scripts that exist', () => {
