@@ -423,7 +423,10 @@ export function hasTypes(root) {
 export async function bundleTypes(root) {
   const { generateDtsBundle } = await import('dts-bundle-generator')
   const dist = join(root, 'dist')
-  const entry = { filePath: join(dist, 'index.d.ts'), output: { noBanner: true } }
+  const entry = {
+    filePath: join(dist, 'index.d.ts'),
+    output: { noBanner: true, exportReferencedTypes: true },
+  }
   const [joined = ''] = generateDtsBundle([entry], { preferredConfigPath: join(root, 'tsconfig.build.json') })
   // Private fields would make copies of the types incompatible, such as those in `balsa` and `balsa-client`.
   const types = `/// <reference types="node" />\n${joined.replaceAll(/^\s*#private;\n/gm, '')}`

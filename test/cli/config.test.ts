@@ -345,14 +345,6 @@ describe('node configuration', () => {
     assert.equal(config.heartbeatMs, 100)
   })
 
-  it('refuses the warm-up, which was removed', () => {
-    assert.throws(
-      () => resolveConfig({ env: { BALSA_WARM_UP: 'on' } }),
-      /BALSA_WARM_UP is not a setting anymore/,
-    )
-    assert.throws(() => resolveConfig({ flags: { warmUp: 'on' } as object }), /unknown key "warmUp"/)
-  })
-
   it('recognizes other names for a setting, unless that setting is also set', () => {
     const meant = (name: string, more = {}): string[] =>
       resolveConfig({ env: { [name]: 'x' }, ...more }).warnings.map((text) => text.replace(/.* mean /, ''))

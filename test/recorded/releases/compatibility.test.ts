@@ -13,6 +13,9 @@ assert.ok(await setUp(ROOT, { types: true }))
 const missing = (recorded: readonly string[], current: readonly string[] = []) =>
   recorded.filter((fact) => !current.includes(fact))
 
+/** The changelog has the upgrade step for each. */
+const REMOVED_FLAGS = ['balsa serve --warm-up VALUE']
+
 let shapes: Promise<Snapshot['json']> | undefined
 
 for (const entry of readdirSync(RELEASES, { withFileTypes: true })) {
@@ -35,7 +38,8 @@ for (const entry of readdirSync(RELEASES, { withFileTypes: true })) {
       if (process.env['UPDATE_GOLDEN']) writeFileSync(file, changes.map((line) => `${line}\n`).join(''))
       assert.deepEqual(changes, readFileSync(file, 'utf8').split('\n').slice(0, -1))
     })
-    it('keeps its flags', async () => assert.deepEqual(missing(snapshot.flags, await flagsOf(ROOT)), []))
+    it('keeps its flags, except for the removed ones', async () =>
+      assert.deepEqual(missing(snapshot.flags, [...(await flagsOf(ROOT)), ...REMOVED_FLAGS]), []))
 
     it('keeps its exit codes and --json fields', async () => {
       const current = await (shapes ??= jsonShapes(ROOT, COMMAND_LINES))

@@ -26,7 +26,7 @@ const root = resolve(directory)
 
 const modules = [...modulesOf(root)]
 const bundles = generateDtsBundle(
-  modules.map(([, filePath]) => ({ filePath, output: { noBanner: true } })),
+  modules.map(([, filePath]) => ({ filePath, output: { noBanner: true, exportReferencedTypes: true } })),
   { preferredConfigPath: join(root, 'tsconfig.build.json') },
 )
 const filesByText = new Map<string, string>()
