@@ -10,6 +10,7 @@ import { matcherOf } from './patterns.mjs'
 export const ELSEWHERE = [
   { paths: ['**/*.md', 'docs/', 'examples/'], tests: ['test/docs/'] },
   { paths: ['src/index.ts', 'src/grpc-js.ts'], tests: ['test/client/'] },
+  { paths: ['src/node-additions.d.ts'], tests: ['test/scripts/build*'] },
   { paths: ['src/resources/'], tests: ['test/scripts/build*', 'test/cli/start-up*'] },
   {
     paths: ['src/workarounds/'],

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { getEventListeners } from 'node:events'
 import { after, before, describe, it } from 'node:test'
+import { isDeepStrictEqual } from 'node:util'
 import { BalsaClient, type Listing, type LockOptions, waitForRevision } from '../../src/index.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { until } from '../support/until.ts'
@@ -60,12 +61,15 @@ describe('similar methods', () => {
 
       for (const [method, list] of Object.entries(LISTINGS))
         it(`have toArray: ${method}`, async () => {
-          const items: unknown[] = []
-          for await (const item of list(client)) items.push(item)
-          assert.ok(items.length > 0)
+          const iterate = () => Array.fromAsync<unknown>(list(client))
           const toArray = (signal?: AbortSignal) =>
             (list(client, signal) as { toArray(): Promise<unknown[]> }).toArray()
-          assert.deepEqual(await toArray(), items)
+          // The upper bound of the newest writes' time changes when the leader stamps the next entry.
+          let items, array
+          do [items, array] = [await iterate(), await toArray()]
+          while (!isDeepStrictEqual(await iterate(), items))
+          assert.ok(items.length > 0)
+          assert.deepEqual(array, items)
           await assert.rejects(toArray(AbortSignal.abort()), { code: 'ABORTED' })
         })
 

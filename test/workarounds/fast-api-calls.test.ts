@@ -31,6 +31,6 @@ it('survives a collection in a call to Node that discards the optimized caller',
   const { status, stdout, stderr } = run(OPTIMIZER_FLAGS)
   assert.deepEqual([status, stdout + stderr], [0, ''])
   const without = run([])
-  if (without.status === 0) t.skip('this Node.js survives without the flag; see docs/workarounds.md')
+  if (without.status === 0) t.diagnostic('this Node.js survives without the flag; see docs/workarounds.md')
   else assert.match(without.stdout + without.stderr, /Lazy deopt after a fast API call/)
 })
