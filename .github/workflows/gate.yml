@@ -18,14 +18,14 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 55
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # Some checks build earlier releases.
           fetch-depth: 0
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
-          node-version: 26
-      - uses: actions/setup-go@v6
+          node-version: ^26.15
+      - uses: actions/setup-go@v7
         with:
           go-version-file: examples/go/go.mod
       # Root installs packages and mounts disk images.

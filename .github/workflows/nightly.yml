@@ -17,32 +17,31 @@ jobs:
       matrix:
         # The Kubernetes lab needs Debian 12 and cgroup v1, which these runners lack.
         group: [gate, consensus, disk, client, load, etcd, shipping]
-        node: ['26', '20.19.0', '22', '24']
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # Some checks build earlier releases.
           fetch-depth: 0
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
-          node-version: 26
-      - uses: actions/setup-go@v6
+          node-version: ^26.15
+      - uses: actions/setup-go@v7
         with:
           go-version-file: examples/go/go.mod
-      - uses: actions/setup-python@v6
-      - uses: actions/setup-java@v5
+      - uses: actions/setup-python@v7
+      - uses: actions/setup-java@v6
         with:
           distribution: temurin
           java-version: 25
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       # Root installs packages and mounts disk images.
       - run: >-
           sudo --preserve-env env "PATH=$PATH"
-          npm run campaign -- all --group ${{ matrix.group }} --node ${{ matrix.node }}
+          npm run campaign -- all --group ${{ matrix.group }}
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
-          name: report-${{ matrix.group }}-${{ matrix.node }}
+          name: report-${{ matrix.group }}
           path: .cache/checks
           include-hidden-files: true
 
@@ -50,10 +49,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
-          node-version: 26
+          node-version: ^26.15
       # Two hours. Each night starts at the time in seconds, and no night gets as far as the next one's first seed.
       - run: echo "SEED=$(date +%s)" >> "$GITHUB_ENV"
       - run: npm run campaign -- sim --from "$SEED" --minutes 75
@@ -64,16 +63,22 @@ jobs:
       - if: ${{ !cancelled() }}
         run: npm run campaign -- sim --recovery --from "$SEED" --minutes 15
 
-  other-systems:
-    runs-on: ${{ matrix.os }}
-    timeout-minutes: 30
-    strategy:
-      fail-fast: false
-      matrix:
-        os: [macos-latest, windows-latest]
+  windows:
+    runs-on: windows-latest
+    timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v5
-      - uses: actions/setup-node@v5
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
         with:
-          node-version: lts/*
+          node-version: ^26.15
+      - run: npm test
+
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/setup-node@v7
+        with:
+          node-version: ^26.15
       - run: npm test

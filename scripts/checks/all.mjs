@@ -4,8 +4,7 @@ import { randomInt } from 'node:crypto'
 import { appendFileSync, mkdirSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { Command, InvalidArgumentError, Option } from 'commander'
-import { SHIPPED_MAJOR, TESTED_NODES as NODES } from '../lib/node-versions.mjs'
-import { provide, provideNode, ROOT } from './needs.mjs'
+import { provide, ROOT } from './needs.mjs'
 import { hasPassed, isInterrupted, minutesOf, readReport, statusOf, writeReport } from './report.mjs'
 import { countsOf, runStep, skippedOutcome } from './step.mjs'
 import { CHECKS, checksOf, findCheck, GROUPS, namesOf, parseChecks } from './table.mjs'
@@ -15,20 +14,16 @@ import { CHECKS, checksOf, findCheck, GROUPS, namesOf, parseChecks } from './tab
 const PROGRESS_MS = 60_000
 
 const program = new Command('npm run campaign -- all')
-  .description(
-    `Run every check with a fresh seed, on Node.js ${NODES.join(', ')}, and write a report. Takes hours.`,
-  )
+  .description('Run every check with a fresh seed, and write a report. Takes hours.')
   .addOption(
-    new Option(
-      '--group <name>',
-      `run one group, on Node.js ${SHIPPED_MAJOR}; an interrupted run of this commit continues`,
-    ).choices(GROUPS),
+    new Option('--group <name>', 'run one group; an interrupted run of this commit continues').choices(
+      GROUPS,
+    ),
   )
   .option('--resume', 'continue the last run with the checks that have not passed')
   .option('--only <names>', 'run only these checks, in this order', parseNames)
   .option('--skip <names>', 'do not run these checks', parseNames, [])
   .option('--allow-skips <names>', 'let these checks skip parts that this machine cannot run', parseNames, [])
-  .addOption(new Option('--node <version>', 'run only on this version').choices(NODES))
   .addOption(
     new Option('--seed <n>', 'repeat the run with this seed').argParser(parseSeed).conflicts('resume'),
   )
@@ -41,7 +36,7 @@ const program = new Command('npm run campaign -- all')
   )
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
 
-/** @type {{ group?: import('./table.mjs').Group, resume?: true, only?: string[], skip: string[], allowSkips: string[], node?: string, seed?: number, dir?: string }} */
+/** @type {{ group?: import('./table.mjs').Group, resume?: true, only?: string[], skip: string[], allowSkips: string[], seed?: number, dir?: string }} */
 const options = program.parse().opts()
 const { group } = options
 const dir = resolve(ROOT, options.dir ?? join('.cache', 'checks', group ?? ''))
@@ -55,14 +50,12 @@ const seed = earlier?.seed ?? options.seed ?? randomInt(1_000_000, 1_000_000_000
 const report = {
   startedAt: earlier?.startedAt ?? new Date().toISOString(),
   seed,
-  entries: (group === undefined ? NODES : [options.node ?? SHIPPED_MAJOR]).flatMap(entriesOn),
+  entries: checks.map(entryOf),
 }
 
 const open = report.entries.filter((entry) => !isDone(entry))
 const rankOf = (/** @type {Entry} */ { name }) => options.only?.indexOf(name) ?? 0
-const queue = open
-  .filter(isChosen)
-  .sort((a, b) => NODES.indexOf(a.node) - NODES.indexOf(b.node) || rankOf(a) - rankOf(b))
+const queue = open.filter(isChosen).sort((a, b) => rankOf(a) - rankOf(b))
 for (const entry of open) {
   // Leaving a check out does not make up for its failure.
   if (isChosen(entry)) delete entry.result
@@ -79,7 +72,7 @@ writeReport(dir, report)
 if (earlier !== undefined) console.log(`continuing the run of ${earlier.startedAt}`)
 console.log(`seed ${seed}; the report and the logs are in ${dir}`)
 for (const [i, entry] of queue.entries()) {
-  console.log(`\n[${i + 1}/${queue.length}] ${entry.name} on Node.js ${entry.node}: ${entry.command}`)
+  console.log(`\n[${i + 1}/${queue.length}] ${entry.name}: ${entry.command}`)
   const result = (entry.result = await run(entry))
   writeReport(dir, report)
   console.log(`${statusOf(entry)} in ${result.seconds} s`)
@@ -87,8 +80,7 @@ for (const [i, entry] of queue.entries()) {
 }
 console.log()
 for (const entry of report.entries)
-  if (['failed', 'skipped'].includes(statusOf(entry)))
-    console.log(`${statusOf(entry)}: ${entry.name} on Node.js ${entry.node}`)
+  if (['failed', 'skipped'].includes(statusOf(entry))) console.log(`${statusOf(entry)}: ${entry.name}`)
 if (!hasPassed(report))
   console.log('A skip fails the run unless --skip or --allow-skips names the check. To try again: --resume')
 console.log(`${minutesOf(report)} minutes; report: ${join(dir, 'report.md')}`)
@@ -118,28 +110,17 @@ function currentCommit() {
 }
 
 /**
- * @param {string} node
- * @returns {Entry[]}
+ * @param {import('./table.mjs').Check} check
+ * @returns {Entry}
  */
-function entriesOn(node) {
-  const index = NODES.indexOf(node)
-  return checks
-    .filter(({ usesOwnNode }) => index === 0 || !usesOwnNode)
-    .map(({ name, command: template }) => {
-      // The simulator's runs are the same on every version, so each version gets seeds of its own.
-      const command = template.replace('SEED', `${seed + 100_000 * index}`)
-      const before = earlier?.entries.find(
-        (it) => it.name === name && it.node === node && it.command === command,
-      )
-      return before ?? { name, node, command }
-    })
+function entryOf({ name, command: template }) {
+  const command = template.replace('SEED', `${seed}`)
+  return earlier?.entries.find((it) => it.name === name && it.command === command) ?? { name, command }
 }
 
 /** @param {Entry} entry */
-function isChosen({ name, node }) {
-  return (
-    (options.only?.includes(name) ?? true) && !options.skip.includes(name) && (options.node ?? node) === node
-  )
+function isChosen({ name }) {
+  return (options.only?.includes(name) ?? true) && !options.skip.includes(name)
 }
 
 /**
@@ -147,15 +128,12 @@ function isChosen({ name, node }) {
  * @returns {Promise<import('./report.mjs').Result>}
  */
 async function run(entry) {
-  const { name, node, command } = entry
+  const { name, command } = entry
   const check = /** @type {import('./table.mjs').Check} */ (findCheck(name))
   const isSkipAllowed = options.allowSkips.includes(name) || (group !== undefined && check.maySkip)
   const context = { commit: currentCommit(), isSkipAllowed }
-  const nodeEnv = provideNode(node)
-  if (nodeEnv === undefined)
-    return { ...skippedOutcome(`Node.js ${node} cannot be installed`), ...context, nodeVersion: '' }
-  const env = provide(check.needs, nodeEnv)
-  const log = join(dir, `${name}-${node}.log`)
+  const env = provide(check.needs, process.env)
+  const log = join(dir, `${name}.log`)
   writeFileSync(log, '')
   let latest = ''
   const onLine = (/** @type {string} */ line) => {

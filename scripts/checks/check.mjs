@@ -46,8 +46,7 @@ else {
   if (!values.list && checks.length > 0) {
     // `verify` may come first, and installs nothing itself.
     const isReady = await setUp(ROOT)
-    // The first tier stays on one version of Node.js, because each change of version rebuilds `dist`.
-    process.exitCode = isReady ? await runChecks(checks, { usesCallersNode: values.only === undefined }) : 1
+    process.exitCode = isReady ? await runChecks(checks) : 1
   }
 }
 

@@ -5,9 +5,8 @@ import { countsOf } from './step.mjs'
 import { ALIASES } from './table.mjs'
 
 /**
- * @typedef {object} Entry one check on one version of Node.js
+ * @typedef {object} Entry one check
  * @property {string} name
- * @property {string} node the version that was asked for, such as `24`
  * @property {string} command with its seed
  * @property {Result} [result] missing until it has run
  */
@@ -89,9 +88,9 @@ export function writeReport(dir, report) {
 export function toMarkdown(report) {
   const { entries, seed, startedAt } = report
   const rows = entries.map((entry) => {
-    const { name, node, command, result } = entry
+    const { name, command, result } = entry
     const ran = [
-      result?.nodeVersion || node,
+      result?.nodeVersion,
       result?.commit,
       statusOf(entry),
       result && countsOf([result]),
@@ -102,7 +101,7 @@ export function toMarkdown(report) {
   /** @type {(title: string, kind: 'failures' | 'skips') => string[]} */
   const section = (title, kind) => {
     const lines = entries.flatMap(
-      ({ name, node, result }) => result?.[kind].map((line) => `    ${name}, Node.js ${node}: ${line}`) ?? [],
+      ({ name, result }) => result?.[kind].map((line) => `    ${name}: ${line}`) ?? [],
     )
     return lines.length === 0 ? [] : ['', `## ${title}`, '', ...lines]
   }

@@ -1,7 +1,6 @@
 // Runs the checks of the gate or of `npm run check`, one at a time.
 import { git } from './change.mjs'
-import { SHIPPED_MAJOR } from '../lib/node-versions.mjs'
-import { provide, provideNode, ROOT } from './needs.mjs'
+import { provide, ROOT } from './needs.mjs'
 import { countsOf, runStep, skippedOutcome } from './step.mjs'
 import { NAME_WIDTH } from './table.mjs'
 
@@ -15,7 +14,6 @@ const SEED = '1'
 export const MACHINE = {
   print: (/** @type {string} */ line) => console.log(line),
   isCommitted: () => git(ROOT, ['status', '--porcelain']) === '',
-  provideNode,
 }
 
 /**
@@ -24,30 +22,20 @@ export const MACHINE = {
  * @param {readonly Check[]} checks
  * @returns {Promise<number>} the exit code
  */
-export async function runChecks(checks, { usesCallersNode = false, machine = MACHINE } = {}) {
-  const imageEnv = usesCallersNode ? process.env : machine.provideNode(SHIPPED_MAJOR)
+export async function runChecks(checks, machine = MACHINE) {
   /** @type {Map<string, Outcome>} */
   const outcomes = new Map()
-  if (imageEnv === undefined)
-    outcomes.set(
-      'node',
-      skippedOutcome(`Node.js ${SHIPPED_MAJOR} cannot be installed, so ${process.version} ran all checks`),
-    )
-  for (const check of checks) {
-    // `npm test` runs as a user would run it.
-    const nodeEnv = check.name === 'test' ? process.env : (imageEnv ?? process.env)
-    outcomes.set(check.name, await runCheck(check, nodeEnv, machine))
-  }
+  for (const check of checks) outcomes.set(check.name, await runCheck(check, machine))
   for (const line of ['', ...summaryOf(outcomes)]) machine.print(line)
   return [...outcomes.values()].some(({ failed }) => failed > 0) ? 1 : 0
 }
 
-/** @type {(check: Check, nodeEnv: NodeJS.ProcessEnv, machine: typeof MACHINE) => Promise<Outcome>} */
-async function runCheck(check, nodeEnv, { isCommitted, print }) {
+/** @type {(check: Check, machine: typeof MACHINE) => Promise<Outcome>} */
+async function runCheck(check, { isCommitted, print }) {
   if (check.needsCommit && !isCommitted())
     return skippedOutcome(`it needs a clean clone. Commit, and run: npm run check -- --only ${check.name}`)
   print(`\n==== ${check.name}: ${commandOf(check)}`)
-  const env = provide(check.needs, nodeEnv)
+  const env = provide(check.needs, process.env)
   return runStep(commandOf(check), { env, limitSeconds: check.timeoutSeconds, onLine: print })
 }
 

@@ -23,19 +23,18 @@ export const GROUPS = /** @type {const} */ ([
  * @property {string} command a shell command, in which SEED stands for a number
  * @property {number} timeoutSeconds when it counts as hung. Its first run also downloads and builds.
  * @property {import('./needs.mjs').Need[]} needs
- * @property {boolean} usesOwnNode whether the result is the same whichever Node.js starts it
  * @property {boolean} maySkip whether it skips parts by design, or without test data from outside this repository
  * @property {boolean} needsCommit whether it refuses a tree with uncommitted changes
  * @property {boolean} isCampaign whether `campaigns` has a program of this name
  * @property {string} [part] what it was narrowed to for a change
  */
 
-/** @typedef {Partial<Pick<Check, 'needs' | 'usesOwnNode' | 'maySkip' | 'needsCommit'> & { timeoutMinutes: number }>} Traits */
+/** @typedef {Partial<Pick<Check, 'needs' | 'maySkip' | 'needsCommit'> & { timeoutMinutes: number }>} Traits */
 
 /** @type {(group: Group, name: string, summary: string, command: string, traits?: Traits) => Check} */
 function check(group, name, summary, command, { timeoutMinutes = 30, ...traits } = {}) {
   const isCampaign = `${command} `.startsWith(campaign(`${name} `))
-  const defaults = { needs: [], usesOwnNode: false, maySkip: false, needsCommit: false }
+  const defaults = { needs: [], maySkip: false, needsCommit: false }
   return {
     group,
     name,
@@ -102,8 +101,8 @@ export const CHECKS = [
   check('gate', 'test', 'bugs that show quickly, with only Node.js', 'npm test', { needs: ['age'], maySkip: true, timeoutMinutes: 40 }),
   check('gate', 'slow', 'bugs that take real processes or many seeds', `${SLOW} --except ${Object.values(SLOWEST_TESTS).flat().join(',')}`, { needs: ['helm', 'strace'], timeoutMinutes: 70 }),
   check('gate', 'released-interfaces', "changes to a release's interfaces", 'npm test -- test/recorded/releases/ --timeout 300'),
-  check('gate', 'verify', 'errors of types, lint, formatting and imports', 'npm run --silent verify', { usesOwnNode: true, timeoutMinutes: 40 }),
-  check('gate', 'linters', 'errors of lint in Go, Python and shell', 'node scripts/checks/linters.mjs', { needs: ['go', 'ruff', 'shellcheck'], usesOwnNode: true }),
+  check('gate', 'verify', 'errors of types, lint, formatting and imports', 'npm run --silent verify', { timeoutMinutes: 40 }),
+  check('gate', 'linters', 'errors of lint in Go, Python and shell', 'node scripts/checks/linters.mjs', { needs: ['go', 'ruff', 'shellcheck'] }),
   check('gate', 'sim', 'bugs between features in simulated clusters', campaign('sim --from SEED --seeds 200 --all-checks')),
   check('gate', 'sim-core', 'Raft and linearizability bugs in longer runs', campaign('sim --core --from SEED --seeds 300 --rate 8')),
   check('gate', 'sim-self-repair', "the same with lost disks and an operator's mistakes", campaign('sim --self-repair --from SEED --seeds 200 --rate 4 --all-checks')),
@@ -121,16 +120,16 @@ export const CHECKS = [
   check('gate', 'http2', 'HTTP/2 protocol errors', campaign('http2 --seed SEED --seconds 30')),
   check('gate', 'fuzz', 'input that crashes or hangs a parser', campaign('fuzz --short')),
 
-  check('consensus', 'spec', 'flaws in the protocol, and code that departs from it', campaign('spec --seed SEED'), { needs: ['spin'], usesOwnNode: true }),
+  check('consensus', 'spec', 'flaws in the protocol, and code that departs from it', campaign('spec --seed SEED'), { needs: ['spin'] }),
   check('consensus', 'sim-tests', "the simulator's own bugs, and seeds that once failed", slowTests('sim-tests')),
-  check('consensus', 'fresh-swarm', 'rare bugs between features, in 12 minutes of new seeds', campaign('sim --from SEED --minutes 12'), { usesOwnNode: true }),
-  check('consensus', 'fresh-core', 'the same in Raft, in 3 minutes', campaign('sim --core --from SEED --minutes 3 --rate 8'), { usesOwnNode: true }),
-  check('consensus', 'fresh-self-repair', 'the same with lost disks, in 2 minutes', campaign('sim --self-repair --from SEED --minutes 2 --rate 4'), { usesOwnNode: true }),
-  check('consensus', 'fresh-recovery', 'the same with archives and standbys, in 3 minutes', campaign('sim --recovery --from SEED --minutes 3'), { usesOwnNode: true }),
+  check('consensus', 'fresh-swarm', 'rare bugs between features, in 12 minutes of new seeds', campaign('sim --from SEED --minutes 12')),
+  check('consensus', 'fresh-core', 'the same in Raft, in 3 minutes', campaign('sim --core --from SEED --minutes 3 --rate 8')),
+  check('consensus', 'fresh-self-repair', 'the same with lost disks, in 2 minutes', campaign('sim --self-repair --from SEED --minutes 2 --rate 4')),
+  check('consensus', 'fresh-recovery', 'the same with archives and standbys, in 3 minutes', campaign('sim --recovery --from SEED --minutes 3')),
   check('consensus', 'procedures', 'procedures of the manual that fail on some cluster', slowTests('procedures')),
   check('consensus', 'long-clusters', 'bugs in long-running clusters', 'npm test -- test/cluster/long', { needs: ['strace'], timeoutMinutes: 50 }),
   check('consensus', 'soak', 'lost or duplicated writes under kill -9', campaign('soak --seed SEED --kills 100')),
-  check('consensus', 'mutants', 'deliberate bugs that no test catches', campaign('mutants'), { usesOwnNode: true, timeoutMinutes: 60 }),
+  check('consensus', 'mutants', 'deliberate bugs that no test catches', campaign('mutants'), { timeoutMinutes: 60 }),
 
   check('disk', 'released-data', "a release's archives and standbys that no longer work", slowTests('released-data')),
   check('disk', 'power-cuts', 'writes that a power cut loses on ext4', campaign('power-cuts --seed SEED'), { needs: ['strace'] }),
@@ -154,7 +153,6 @@ export const CHECKS = [
 
   check('load', 'slow-load', 'long operations and errors that stall a node', slowTests('slow-load')),
   check('load', 'aging', 'costs that grow with the age of a cluster', campaign('aging')),
-  check('load', 'node-versions', 'workarounds that a version of Node.js breaks', campaign('node-versions'), { usesOwnNode: true }),
   check('load', 'fuzz-decoders', 'the same for every message type', 'BALSA_BAD_INPUTS=500 npm test -- test/wire/bad-input --timeout 600'),
   check('load', 'overload-rate-limits', 'the same with rate limits', campaign('overload --rate-limit --no-latency-check'), { needs: ['h2load'] }),
   check('load', 'overload', 'heavy clients that stall or kill a node', campaign('overload --no-latency-check'), { needs: ['h2load'], timeoutMinutes: 50 }),
@@ -167,19 +165,18 @@ export const CHECKS = [
   check('etcd', 'kube-apiserver', 'faults and upgrades that disrupt kube-apiserver', campaign('compat kube-faults kube-upgrade'), { needs: ['kube-apiserver', 'strace'] }),
   check('etcd', 'etcd-suites', "failures in etcd's and Kubernetes' own tests", campaign('compat etcdctl etcd kubernetes'), { needs: ['go', 'etcd'], timeoutMinutes: 80 }),
 
-  check('shipping', 'protos', '.proto files that break a release, or do not compile', campaign('protos'), { needs: ['go', 'maven'], usesOwnNode: true }),
+  check('shipping', 'protos', '.proto files that break a release, or do not compile', campaign('protos'), { needs: ['go', 'maven'] }),
   check('shipping', 'packages', 'packages and examples that fail once installed', 'npm test -- test/packages examples/ --timeout 400'),
-  check('shipping', 'site', 'broken links, search and layout on the website', 'npm test -- test/site --timeout 900', { needs: ['chromium'], usesOwnNode: true }),
+  check('shipping', 'site', 'broken links, search and layout on the website', 'npm test -- test/site --timeout 900', { needs: ['chromium'] }),
   check('shipping', 'bare-machine', 'tests that need more than Node.js and npm', campaign('bare-machine'), { needsCommit: true, maySkip: true, timeoutMinutes: 40 }),
-  check('shipping', 'installs', 'failures under npm, pnpm, Yarn, Bun or Deno', 'npm test -- test/installs --timeout 1200', { usesOwnNode: true, timeoutMinutes: 40 }),
-  check('shipping', 'docker', 'bugs in the image and the Compose files', 'bash .ci/docker', { needs: ['chromium'], usesOwnNode: true, timeoutMinutes: 50 }),
-  check('shipping', 'wine', 'tests that fail on Node.js for Windows', campaign('wine'), { needs: ['wine'], usesOwnNode: true, maySkip: true, timeoutMinutes: 50 }),
-  check('shipping', 'release', 'executables and packages that fail once downloaded', campaign('release'), { needs: ['qemu', 'systemd', 'lintian'], usesOwnNode: true, needsCommit: true, timeoutMinutes: 60 }),
+  check('shipping', 'installs', 'failures under npm, pnpm, Yarn, Bun or Deno', 'npm test -- test/installs --timeout 1200', { timeoutMinutes: 40 }),
+  check('shipping', 'docker', 'bugs in the image and the Compose files', 'bash .ci/docker', { needs: ['chromium'], timeoutMinutes: 50 }),
+  check('shipping', 'release', 'executables and packages that fail once downloaded', campaign('release'), { needs: ['qemu', 'systemd', 'lintian'], needsCommit: true, timeoutMinutes: 60 }),
 
-  check('kubernetes', 'kubernetes', 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,upgrade,lose-majority'), { usesOwnNode: true, timeoutMinutes: 50 }),
-  check('kubernetes', 'kubernetes-rollouts', 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), { usesOwnNode: true, timeoutMinutes: 40 }),
-  check('kubernetes', 'kubernetes-restores', 'clusters that an interrupted restore splits', campaign('kubernetes --only restore,recover,install-restore'), { usesOwnNode: true, timeoutMinutes: 70 }),
-  check('kubernetes', 'kubernetes-token-rotation', 'pods that lose access when their token is replaced', campaign('kubernetes --only service-account'), { usesOwnNode: true, timeoutMinutes: 60 }),
+  check('kubernetes', 'kubernetes', 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,upgrade,lose-majority'), { timeoutMinutes: 50 }),
+  check('kubernetes', 'kubernetes-rollouts', 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), { timeoutMinutes: 40 }),
+  check('kubernetes', 'kubernetes-restores', 'clusters that an interrupted restore splits', campaign('kubernetes --only restore,recover,install-restore'), { timeoutMinutes: 70 }),
+  check('kubernetes', 'kubernetes-token-rotation', 'pods that lose access when their token is replaced', campaign('kubernetes --only service-account'), { timeoutMinutes: 60 }),
 ]
 
 /** Other names that are accepted wherever a check's name is. */

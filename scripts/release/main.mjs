@@ -25,7 +25,7 @@ import { START } from './cache.mjs'
 import { changesIn } from './changes.mjs'
 import { componentsOf, noticesOf, programFiles, readJson, sbomOf } from './contents.mjs'
 import { writeDebianPackage } from './debian.mjs'
-import { SHIPPED_NODE } from '../lib/node-versions.mjs'
+import { SHIPPED_NODE } from './shipped-node.ts'
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 

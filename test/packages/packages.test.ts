@@ -166,7 +166,7 @@ describe('the packages', needs('clone', { what: 'an npm registry', isMet: regist
       for (const [file, load] of [
         ['program.mjs', `import { BalsaClient, InvalidArgumentError } from '${name}'`],
         ['program.cjs', `const { BalsaClient, InvalidArgumentError } = require('${name}')`],
-        // What Node before 20.19 and Jest load.
+        // What Jest loads.
         [
           'bundle.cjs',
           `const { BalsaClient, InvalidArgumentError } = require('./node_modules/${name}/dist/index.cjs')`,

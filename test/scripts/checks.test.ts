@@ -4,7 +4,6 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { STEPS } from '../../campaigns/kubernetes/steps.ts'
-import { SHIPPED_MAJOR, TESTED_NODES } from '../../scripts/lib/node-versions.mjs'
 import { filesOf } from '../../scripts/checks/change.mjs'
 import { ROOT } from '../../scripts/checks/needs.mjs'
 import {
@@ -80,17 +79,6 @@ describe('the table of checks', () => {
     const nightly = GROUPS.filter((group) => group !== 'kubernetes')
     assert.ok(read('.github/workflows/nightly.yml').includes(`group: [${nightly.join(', ')}]`))
   })
-
-  it('runs on the versions of Node.js that the workflows, the image, the package and the manual name', () => {
-    const [gate, nightly] = ['gate', 'nightly'].map((name) => read(`.github/workflows/${name}.yml`))
-    assert.ok(nightly!.includes(`node: ['${TESTED_NODES.join("', '")}']`))
-    for (const [, version] of `${gate}${nightly}`.matchAll(/node-version: (\d+)/g))
-      assert.equal(version, SHIPPED_MAJOR)
-    assert.ok(read('Dockerfile').includes(`ARG NODE_IMAGE=node:${SHIPPED_MAJOR}-`))
-    assert.ok(TESTED_NODES.includes(`${/"node": ">=(.*)"/.exec(read('package.json'))![1]}.0`))
-    for (const version of TESTED_NODES)
-      assert.ok(read('docs/platforms.md').includes(`| Linux x64, Node.js ${version} `), version)
-  })
 })
 
 describe('an alias', () => {
@@ -105,12 +93,12 @@ describe('an alias', () => {
     const dir = temporaryDirectory()
     const result = { ...outcomeOf([], false), seconds: 1, commit: '', nodeVersion: '', isSkipAllowed: false }
     const command = 'npm run --silent campaign -- work --seed 7'
-    const entries = [{ name: 'work', node: SHIPPED_MAJOR, command, result }]
+    const entries = [{ name: 'work', command, result }]
     writeReport(dir, { startedAt: 'today', seed: 7, entries })
     const names = ['--only', 'lists', '--skip', 'lists', '--allow-skips', 'accounts']
     const args = [join(ROOT, 'scripts/checks/all.mjs'), '--resume', '--dir', dir, ...names]
     const { status, stdout } = spawnSync(process.execPath, args, { encoding: 'utf8' })
-    assert.match(stdout, /^failed: transaction-cost on Node/m)
+    assert.match(stdout, /^failed: transaction-cost$/m)
     assert.equal(status, 1)
   })
 })
@@ -119,13 +107,13 @@ describe('a group', () => {
   const all = (...args: string[]) =>
     spawnSync(process.execPath, [join(ROOT, 'scripts/checks/all.mjs'), ...args], { encoding: 'utf8' })
 
-  it('has only its own checks, on one version of Node.js', () => {
+  it('has only its own checks', () => {
     const dir = temporaryDirectory()
     const names = checksOf('disk').map(({ name }) => name)
     assert.equal(all('--group', 'disk', '--skip', names.join(), '--dir', dir).status, 0)
     assert.deepEqual(
-      readReport(dir)!.entries.map(({ name, node }) => [name, node]),
-      names.map((name) => [name, SHIPPED_MAJOR]),
+      readReport(dir)!.entries.map(({ name }) => name),
+      names,
     )
   })
 
@@ -188,12 +176,11 @@ describe('the report of a full run', () => {
       ...outcomeOf([], true),
       seconds: 61,
       commit: 'abcd1234',
-      nodeVersion: 'v24.1.0',
+      nodeVersion: 'v26.15.1',
       isSkipAllowed: false,
     }
     const entry = {
       name: 'sim',
-      node: '24',
       command: 'sim --from 7',
       result: result && { ...passed, ...result },
     }
@@ -230,7 +217,7 @@ describe('the report of a full run', () => {
   it('has the commit, the seed, the duration and the reason for a skip', () => {
     const text = toMarkdown(reportOf({ skipped: 1, skips: ['no Go'] }))
     assert.match(text, /^# Checks: not passed/)
-    assert.match(text, /\| sim \| v24\.1\.0 \| abcd1234 \| skipped \| .* \| 61 \| `sim --from 7` \|/)
-    assert.match(text, /## Skipped\n\n +sim, Node\.js 24: no Go/)
+    assert.match(text, /\| sim \| v26\.15\.1 \| abcd1234 \| skipped \| .* \| 61 \| `sim --from 7` \|/)
+    assert.match(text, /## Skipped\n\n +sim: no Go/)
   })
 })

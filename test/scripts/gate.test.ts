@@ -76,8 +76,8 @@ describe('a run of checks', needs('posix', program('bash')), () => {
     const checks = rows.map((row, i) => ({ ...findCheck('sim')!, name: `fake-${i}`, ...row }))
     const lines: string[] = []
     const print = (line: string): void => void lines.push(line)
-    const machine = { provideNode: () => process.env, isCommitted: () => false, print }
-    return { exitCode: await runChecks(checks, { machine }), lines }
+    const machine = { isCommitted: () => false, print }
+    return { exitCode: await runChecks(checks, machine), lines }
   }
 
   it('continues after a command fails or hangs, and adds up the counts', async () => {
