@@ -73,7 +73,7 @@ describe('the packages', needs('clone', { what: 'an npm registry', isMet: regist
       await npm(clone, 'run', 'package')
       await npm(light, 'install', join(clone, 'packages/balsa-client-0.7.0.tgz'))
     }
-    const compilers = ['oldest@npm:typescript@5.4', 'newest@npm:typescript@latest', '@types/node@20']
+    const compilers = ['oldest@npm:typescript@5.6', 'newest@npm:typescript@latest', '@types/node@26']
     cpSync(join(clone, 'test/packages/runners'), runners, { recursive: true })
     await Promise.all([
       fromTarball(),
