@@ -9,7 +9,7 @@ bootstrap:
   initdb: [{ encoding: UTF8 }, data-checksums]
 postgresql:
   data_dir: /var/lib/postgresql/data
-  bin_dir: /usr/lib/postgresql/15/bin
+  bin_dir: /usr/lib/postgresql/17/bin
   parameters: { unix_socket_directories: /tmp }
   pg_hba:
     - local all all trust

@@ -1,6 +1,6 @@
 #!/bin/bash
 # base-root.sh WORK_DIR
-# Builds a stand-in for node:26-bookworm-slim in WORK_DIR/root, from Debian packages and the Node.js binary on npm.
+# Builds a stand-in for node:26-trixie-slim in WORK_DIR/root, from Debian packages and the Node.js binary on npm.
 # It has bash, coreutils, tar, node and npm, but not apt, curl or python.
 set -euo pipefail
 work=$1
@@ -11,14 +11,22 @@ mkdir -p "$work/deb" "$work/node" \
 for dir in bin sbin lib lib64; do ln -s "usr/$dir" "$root/$dir"; done # merged /usr
 chmod 1777 "$root/tmp" "$root/var/tmp"
 
-# dpkg-deb | tar keeps the merged-/usr links; dpkg -x would replace them.
+# The packages are Debian 13's whatever this machine runs, so apt gets sources and lists of its own.
+mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Origin: Debian' 'Label: Debian' | sed -n 1p)
+mkdir -p "$work"/apt/{lists/partial,cache}
+echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] ${mirror:-http://deb.debian.org/debian} trixie main" \
+  >"$work/apt/sources.list"
+apt=(apt-get -qq -o APT::Sandbox::User=root -o "Dir::Etc::SourceList=$work/apt/sources.list" -o Dir::Etc::SourceParts=-
+  -o "Dir::State::Lists=$work/apt/lists" -o "Dir::Cache=$work/apt/cache" -o Dir::State::status=/dev/null)
+"${apt[@]}" update
 cd "$work/deb"
-apt-get -o APT::Sandbox::User=root download -qq base-files base-passwd libc6 libc-bin libgcc-s1 \
+"${apt[@]}" download base-files base-passwd libc6 libc-bin libgcc-s1 \
   libatomic1 libstdc++6 dash bash coreutils libtinfo6 libacl1 libattr1 libselinux1 libpcre2-8-0 libgmp10 \
   libcrypt1 grep sed tar gzip zlib1g findutils debianutils mawk hostname login libpam0g \
   libpam-runtime libpam-modules libaudit1 libcap-ng0 passwd procps libproc2-0 libsystemd0 liblzma5 \
-  libzstd1 liblz4-1 libcap2 libgcrypt20 libgpg-error0 iproute2 libbpf1 libelf1 libmnl0 libbsd0 \
-  libmd0 libdb5.3 libtirpc3 libxtables12 ca-certificates >/dev/null
+  libzstd1 liblz4-1 libcap2 libssl3t64 iproute2 libbpf1 libelf1t64 libmnl0 libbsd0 \
+  libmd0 libdb5.3t64 libtirpc3t64 libxtables12 ca-certificates >/dev/null
+# dpkg-deb | tar keeps the merged-/usr links; dpkg -x would replace them.
 for deb in *.deb; do
   dpkg-deb --fsys-tarfile "$deb" | tar -x --keep-directory-symlink --exclude=./usr/share/doc \
     --exclude=./usr/share/man --exclude=./usr/share/locale --exclude=./usr/share/i18n -C "$root"

@@ -4,7 +4,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 state=$(realpath -m "${1:?usage: $(sed -n '2s/^# //p' "$0")}")
 tools=${TOOLS:-${TMPDIR:-/tmp}/kube-lab-tools} # Downloads and built images. Shared by all labs.
 bin=$tools/env/bin
-base_layer=$tools/node-layer.tar
+base_layer=$tools/node-trixie-layer.tar
 base_path=PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 lab=kube-lab-$(cksum <<<"$state" | cut -d' ' -f1) # The name of the lab's cgroup and network namespaces.
 plane=10.77.0.1                                   # API server and DNS. nodeN is 10.77.0.(10+N), its pods 10.244.N.x.
