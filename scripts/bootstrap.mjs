@@ -57,7 +57,7 @@ async function main(argv) {
   } else if (command === 'package') {
     if (!(await packages.writePackages(root))) process.exit(1)
   } else if (command === 'release') {
-    const release = await import('./release/main.mjs')
+    const release = await import('./release/main.ts')
     if (!(await release.writeRelease())) process.exit(1)
   } else if (command === 'site') {
     const site = path.join(root, 'site', 'main.mjs')

@@ -21,10 +21,6 @@ const OTHER_VARIABLES = [
   ['`BALSA_COMMAND_ID`', 'Set for a command that runs [under a lock](../docs/leases-and-locks.md)'],
   ['`BALSA_NODE`', 'The Node.js binary for the nodes of [`balsa cluster`](cluster.md)'],
   ['`NO_COLOR`', 'Turns off color'],
-  [
-    '`XDG_CACHE_HOME`',
-    'The directory that [the executable](../docs/install.md#the-executable) unpacks itself into',
-  ],
   ['`XDG_STATE_HOME`', 'The directory for the history of [`balsa shell`](shell.md)'],
 ]
 

@@ -7,8 +7,16 @@ import { clusterFile } from '../../test/cli/support/local-cluster.ts'
 import { followTutorial } from '../../test/docs/support/tutorial.ts'
 import { reservePorts } from '../../test/support/ports.ts'
 import { until } from '../../test/support/until.ts'
-import { mountObstacle, refuseSharedDirectory, removeOldCache, repairCache, useBadMounts } from './cache.ts'
 import { requireTls13, useNodeOptions, useSystemCa } from './environment.ts'
+import {
+  compareStartUp,
+  levelDbCopies,
+  mountObstacle,
+  onReadOnlyRoot,
+  replaceExecutable,
+  useCluster,
+  useInlinedPackages,
+} from './executable.ts'
 import { imageObstacle, isImage, startEngine, useImage } from './image.ts'
 import {
   Background,
@@ -73,19 +81,18 @@ const STEPS: readonly Step[] = [
   { name: 'options', title: "an application's NODE_OPTIONS", run: () => useNodeOptions(executable('x64')) },
   { name: 'system-ca', title: "a CA in the system's store", run: () => useSystemCa(executable('x64')) },
   { name: 'tls-1.3', title: '--tls-min-v1.3 in NODE_OPTIONS', run: () => requireTls13(executable('x64')) },
-  { name: 'repair', title: 'concurrent starts with an empty or damaged cache', run: repairCache },
   {
-    name: 'old-cache',
-    title: "a node's cache in the temporary directory, and its removal",
-    run: removeOldCache,
-  },
-  { name: 'shared', title: 'a cache directory that others can write to', run: refuseSharedDirectory },
-  {
-    name: 'mounts',
-    title: 'a cache directory that is read-only, noexec or full',
-    run: useBadMounts,
+    name: 'read-only',
+    title: 'a node and a local cluster that can write only their data',
+    run: async () => {
+      await useNode('read-only', onReadOnlyRoot())
+      await useCluster('read-only-cluster', onReadOnlyRoot())
+    },
     obstacle: mountObstacle,
   },
+  { name: 'replaced', title: 'a node whose executable is replaced', run: replaceExecutable },
+  { name: 'inlined', title: 'the packages that the executable inlines', run: useInlinedPackages },
+  { name: 'start-up', title: 'the CPU time of short commands', run: () => compareStartUp(flags.baseline) },
   { name: 'deb', title: 'the Debian package', run: usePackage },
   {
     name: 'lintian',
@@ -124,7 +131,6 @@ const STEPS: readonly Step[] = [
     obstacle: bootObstacle,
   },
   { name: 'image', title: 'the image', run: useImage, obstacle: imageObstacle },
-  { name: 'leveldb', title: "a node has LevelDB's second thread", run: countCopies },
   {
     name: 'upgrade',
     title: 'an upgrade and a rollback of the Debian package, under writes, locks, jobs and crashes',
@@ -138,7 +144,7 @@ const STEPS: readonly Step[] = [
   },
   {
     name: 'arm64-tutorial',
-    title: 'the tutorial on arm64',
+    title: 'the tutorial on arm64, with its local cluster',
     run: emulateTutorial,
     obstacle: emulatorObstacle,
   },
@@ -152,6 +158,11 @@ const command = new Command('npm run campaign -- release')
     resolve(path),
   )
   .option(
+    '--baseline <program>',
+    "compare the start-up with this `balsa` (default: the Debian package's)",
+    (path) => resolve(path),
+  )
+  .option(
     '--usr <directory>',
     "boot another Debian release's /usr, to test its systemd",
     (path) => resolve(path),
@@ -161,9 +172,11 @@ const command = new Command('npm run campaign -- release')
     'after',
     `\nSteps:\n${STEPS.map(({ name, title }) => `  ${name.padEnd(16)}${title}`).join('\n')}`,
   )
-const flags = command.parse().opts<{ only?: string; built?: true; old?: string; usr: string }>()
+const flags = command
+  .parse()
+  .opts<{ only?: string; built?: true; old?: string; baseline?: string; usr: string }>()
 
-/** A node that stores, locks, serves its console, makes a backup, and has its data after `kill -9`. */
+/** A node that stores, locks, serves its console and metrics, makes a backup, and has its data after `kill -9`. */
 async function useNode(name: string, program: Program): Promise<void> {
   const [client, peer] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`)
   const env = { ...BARE, BALSA_ENDPOINTS: client }
@@ -175,7 +188,8 @@ async function useNode(name: string, program: Program): Promise<void> {
     assert.match(readFileSync(`/proc/${nodes[0]!.pid}/environ`, 'utf8'), /MALLOC_ARENA_MAX=2/)
     await balsa('put', 'greeting', 'hello')
     assert.equal(await balsa('lock', 'report', '--', 'sh', '-c', 'echo my turn'), 'my turn\n')
-    assert.ok((await fetch(`http://${client}/console`)).ok)
+    for (const path of ['console', 'metrics']) assert.ok((await fetch(`http://${client}/${path}`)).ok, path)
+    assert.equal(levelDbCopies(readFileSync(`/proc/${nodes[0]!.pid}/maps`, 'utf8')), 2, node.output)
     await balsa('backup', `${name}.balsa`)
     node.child.kill('SIGKILL')
   }
@@ -230,22 +244,6 @@ async function usePackage(): Promise<void> {
   await useSystemCa(balsa)
   await requireTls13(balsa)
   await followHints('deb-hints', balsa, 'balsa', { ...BARE, PATH: `${BARE.PATH}:${dirname(balsa)}` })
-}
-
-/** Each copy of LevelDB's addon has a thread. */
-async function countCopies(): Promise<void> {
-  const program: Program = [executable('x64')]
-  const [client, peer] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`)
-  await using node = new Background(
-    [...program, 'serve', '--data', 'copies', '--listen', client!, '--peer-listen', peer!],
-    BARE,
-  )
-  const balsa = (...args: string[]) => run([...program, '--endpoints', client!, ...args], BARE)
-  await statusWhen(balsa, () => true)
-  await balsa('put', 'greeting', 'hello')
-  const copies = new Set(readFileSync(`/proc/${node.child.pid}/maps`, 'utf8').match(/\S+level\S*\.node$/gm))
-    .size
-  assert.equal(copies, 2, node.output)
 }
 
 function emulatorObstacle(): string | false {

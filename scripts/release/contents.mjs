@@ -4,7 +4,7 @@ import { join, relative } from 'node:path'
 
 /** @typedef {{ name: string, version: string, license: string, text: string }} Component */
 
-/** Discloses `withoutReplVariable` in main.mjs. */
+/** Discloses `withoutReplVariable` in executable.ts. */
 const NODE_PEDIGREE = {
   patches: [{ type: 'unofficial' }],
   notes:
@@ -48,7 +48,8 @@ export function shippedPackages(root) {
  * @param {string} arch
  */
 export function programFiles(root, arch) {
-  const isUnused = /\.(map|md|cache|[cm]?ts|cc|h|gyp|proto\.txt)$|\/(test|docs|deps|esnext)\/|^dist\/\.|musl/
+  const isUnused =
+    /\.(map|md|[cm]?ts|cc|h|gyp|proto\.txt)$|\.cache(\/|$)|\/(test|docs|deps|esnext)\/|^dist\/\.|musl/
   // The program runs the copy in its resources.
   const packages = dependenciesOf(root).filter((path) => path !== 'node_modules/@grpc/grpc-js')
   const files = ['dist', 'protos', ...packages].flatMap((directory) =>

@@ -1,4 +1,4 @@
-// The Debian package. The service may write only to its state, so the package has the program unpacked.
+// The Debian package. It has the official Node.js, and the program as files.
 import { execFileSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -55,6 +55,8 @@ export function writeDebianPackage({ files, node, arch, epoch }, tree, target) {
   const entries = [
     ['usr/bin/balsa', read('scripts/release/launcher.sh'), 0o755],
     ['usr/lib/balsa/node', readFileSync(node), 0o755],
+    // Takes the place of the compile cache, which root's commands would otherwise write under /usr, unknown to dpkg.
+    ['usr/lib/balsa/dist/cli/code.cache', ''],
     ['usr/lib/systemd/system/balsa.service', packagedUnit(read('deploy/systemd/balsa.service'))],
     ['etc/needrestart/conf.d/balsa.conf', read('scripts/release/debian/needrestart.conf')],
     ['usr/share/lintian/overrides/balsa', read('scripts/release/debian/lintian-overrides')],
@@ -75,7 +77,7 @@ export function writeDebianPackage({ files, node, arch, epoch }, tree, target) {
 }
 
 /**
- * Makes the unit run the package's command, which needs no cache.
+ * Makes the unit run the package's command.
  *
  * @param {string} unit
  */
@@ -84,7 +86,6 @@ function packagedUnit(unit) {
     .replace(/^#.*/, '# One node per machine. To change a setting, run "systemctl edit balsa".')
     .replace(/^Description=.*/m, '$&\nDocumentation=man:balsa(1)')
     .replace(/^ExecStart=.* serve/m, 'ExecStart=/usr/bin/balsa serve')
-    .replace(/^(#.*\n)*(CacheDirectory|Environment=XDG_CACHE_HOME|ExecPaths)=.*\n/gm, '')
 }
 
 /** @param {string} maintainer @param {Date} date @returns {Entry[]} */

@@ -10,7 +10,7 @@ command_of() {
   esac
 }
 
-# NODE_OPTIONS is usually meant for an application and its own Node.js. node-options.mjs has the same lists.
+# NODE_OPTIONS is usually meant for an application and its own Node.js. node-options.ts has the same lists.
 accepted_options() {
   name=$(command_of "$@")
   for word in $BALSA_SAVED_NODE_OPTIONS; do

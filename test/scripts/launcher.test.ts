@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
-import { acceptedOptions } from '../../scripts/release/node-options.mjs'
+import { acceptedOptions } from '../../scripts/release/node-options.ts'
 import { COMMANDS } from '../../src/cli/program.ts'
 
 describe("the Debian package's launcher", needs('linux'), () => {

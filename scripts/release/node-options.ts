@@ -18,34 +18,22 @@ const NETWORK_OPTIONS = [
   /^--tls-cipher-list=[^"]+$/,
 ]
 
-/** @param {string} command */
-export function acceptedOptions(command, nodeOptions = '') {
+export function acceptedOptions(command: string, nodeOptions = ''): string[] {
   const options = [...NETWORK_OPTIONS, ...(HEAVY_COMMANDS.includes(command) ? HEAVY_OPTIONS : [])]
   return nodeOptions.split(/\s+/).filter((word) => options.some((option) => option.test(word)))
 }
 
-/**
- * Applies the network options to this process, which was started without them.
- *
- * @param {readonly string[]} options
- */
-export function applyNetworkOptions(options) {
+/** Applies the network options to this process, which was started without them. */
+export function applyNetworkOptions(options: readonly string[]): void {
   const order = options.findLast((option) => option.startsWith('--dns-result-order='))?.split('=')[1]
-  if (order !== undefined)
-    process.getBuiltinModule('node:dns').setDefaultResultOrder(/** @type {'verbatim'} */ (order))
+  if (order !== undefined) process.getBuiltinModule('node:dns').setDefaultResultOrder(order as 'verbatim')
   const [ciphers] =
     options.findLast((option) => option.startsWith('--tls-cipher-list='))?.match(/(?<==).+/) ?? []
   if (ciphers !== undefined) process.getBuiltinModule('node:tls').DEFAULT_CIPHERS = ciphers
   if (options.includes('--tls-min-v1.3')) process.getBuiltinModule('node:tls').DEFAULT_MIN_VERSION = 'TLSv1.3'
   const replacesBundled = options.includes('--use-openssl-ca')
   if (!replacesBundled && !options.includes('--use-system-ca')) return
-  const tls = /** @type {Authorities} */ (/** @type {unknown} */ (process.getBuiltinModule('node:tls')))
-  const kinds = ['system', replacesBundled ? 'extra' : 'default']
+  const tls = process.getBuiltinModule('node:tls')
+  const kinds = ['system', replacesBundled ? 'extra' : 'default'] as const
   tls.setDefaultCACertificates(kinds.flatMap((kind) => tls.getCACertificates(kind)))
 }
-
-/**
- * @typedef {object} Authorities the part of `node:tls` that Node 20's types lack
- * @property {(kind: string) => string[]} getCACertificates
- * @property {(certificates: string[]) => void} setDefaultCACertificates
- */

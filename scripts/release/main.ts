@@ -16,39 +16,35 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
-import { crc32, gzipSync } from 'node:zlib'
-import { buildSync } from 'esbuild'
+import { gzipSync } from 'node:zlib'
 import { packagedPaths, writePackages } from '../lib/packages.mjs'
 import { setUp } from '../lib/setup.mjs'
-import { START } from './cache.mjs'
+import { assetsOf } from './assets.ts'
 import { changesIn } from './changes.mjs'
 import { componentsOf, noticesOf, programFiles, readJson, sbomOf } from './contents.mjs'
 import { writeDebianPackage } from './debian.mjs'
+import { writeExecutable } from './executable.ts'
 import { SHIPPED_NODE } from './shipped-node.ts'
 
-const ROOT = fileURLToPath(new URL('../../', import.meta.url))
+const ROOT = join(import.meta.dirname, '..', '..')
 
 /** Node's names of the architectures, and Debian's. */
 const ARCHITECTURES = { x64: 'amd64', arm64: 'arm64' }
 
-/** As in launcher.sh. Balsa reads the proxy variables itself, and accepts values with which Node would not start. */
-const NODE_FLAGS = ['--max-semi-space-size=8', '--no-use-env-proxy']
-
-const { version } = readJson(join(ROOT, 'package.json'))
+const { version } = readJson(join(ROOT, 'package.json')) as { version: string }
 
 /**
  * Writes the directory `release`.
  *
- * @returns {Promise<boolean>} whether it succeeded; errors have already been printed
+ * @returns whether it succeeded; errors have already been printed
  */
-export async function writeRelease() {
+export async function writeRelease(): Promise<boolean> {
   const problem = obstacle()
   if (problem !== undefined) {
     console.error(`balsa: cannot build a release: ${problem}`)
     return false
   }
-  // Compressed files depend on the version of zlib.
+  // Compressed files depend on the version of zlib, and only the same version of Node.js can build an executable.
   const node = realpathSync(join(nodePackage(process.arch), 'bin', 'node'))
   if (process.execPath !== node)
     return (
@@ -61,7 +57,7 @@ export async function writeRelease() {
   const out = mkdtempSync(join(ROOT, '.cache', 'release-'))
   try {
     process.umask(0o022)
-    writeArtifacts(work, out)
+    await writeArtifacts(work, out)
     chmodSync(out, 0o755)
     rmSync(join(ROOT, 'release'), { recursive: true, force: true })
     renameSync(out, join(ROOT, 'release'))
@@ -72,7 +68,7 @@ export async function writeRelease() {
   return true
 }
 
-function obstacle() {
+function obstacle(): string | undefined {
   if (process.platform !== 'linux' || !(process.arch in ARCHITECTURES))
     return 'it needs Linux on x64 or arm64'
   const missing = ['git', 'tar', 'dpkg-deb'].find((program) => spawnSync(program, ['--version']).status !== 0)
@@ -81,8 +77,7 @@ function obstacle() {
   return changesIn(ROOT, sources)
 }
 
-/** @param {string} work @param {string} out */
-function writeArtifacts(work, out) {
+async function writeArtifacts(work: string, out: string): Promise<void> {
   const epoch = run('git', ['log', '-1', '--no-show-signature', '--format=%ct']).toString().trim()
   for (const name of ['balsa', 'balsa-client'])
     copyFileSync(join(ROOT, 'packages', `${name}-${version}.tgz`), join(out, `${name}-${version}.tgz`))
@@ -114,10 +109,15 @@ function writeArtifacts(work, out) {
   for (const [arch, debianArch] of Object.entries(ARCHITECTURES)) {
     const files = new Map(programFiles(ROOT, arch).map((path) => [path, readFileSync(join(ROOT, path))]))
     files.set('NOTICES.txt', Buffer.from(notices))
-    console.log(`balsa: the executable for ${arch} …`)
-    writeExecutable(files, arch, work, join(out, `balsa-${version}-linux-${arch}`))
-    console.log(`balsa: the Debian package for ${arch} …`)
     const node = join(nodePackage(arch), 'bin', 'node')
+    console.log(`balsa: the executable for ${arch} …`)
+    const executable = join(out, `balsa-${version}-linux-${arch}`)
+    writeExecutable(
+      { files: await assetsOf(ROOT, files), node },
+      join(work, `executable-${arch}`),
+      executable,
+    )
+    console.log(`balsa: the Debian package for ${arch} …`)
     const deb = join(out, `balsa_${version}_${debianArch}.deb`)
     writeDebianPackage({ files, node, arch: debianArch, epoch }, join(work, arch), deb)
   }
@@ -128,60 +128,11 @@ function writeArtifacts(work, out) {
   writeFileSync(join(out, 'SHA256SUMS'), sums.join(''))
 }
 
-/** @param {ReadonlyMap<string, Buffer>} program @param {string} arch @param {string} work @param {string} target */
-function writeExecutable(program, arch, work, target) {
-  // Only a file can import ES modules.
-  const files = new Map([[START, Buffer.from("import('./dist/cli/main.js')\n")], ...program])
-  const content = gzipSync(Buffer.concat([...files.values()]))
-  const list = Array.from(files, ([path, bytes]) => [path, bytes.length, crc32(bytes)])
-  const hash = sha256(Buffer.concat([content, Buffer.from(JSON.stringify(list))]))
-  const assets = { content, index: JSON.stringify({ id: `${version}-${hash.slice(0, 16)}`, files: list }) }
-  for (const [name, bytes] of Object.entries(assets)) writeFileSync(join(work, name), bytes)
-  buildSync({
-    absWorkingDir: ROOT,
-    entryPoints: ['scripts/release/launcher.mjs'],
-    outfile: join(work, 'balsa.cjs'),
-    bundle: true,
-    platform: 'node',
-  })
-  const config = {
-    ...{
-      main: 'balsa.cjs',
-      output: target,
-      executable: 'node',
-      disableExperimentalSEAWarning: true,
-      execArgv: NODE_FLAGS,
-    },
-    // Ignores NODE_OPTIONS; see node-options.mjs.
-    execArgvExtension: 'none',
-    assets: Object.fromEntries(Object.keys(assets).map((name) => [name, name])),
-  }
-  writeFileSync(join(work, 'sea.json'), JSON.stringify(config))
-  writeFileSync(join(work, 'node'), withoutReplVariable(readFileSync(join(nodePackage(arch), 'bin', 'node'))))
-  run(join(nodePackage(process.arch), 'bin', 'node'), ['--build-sea', 'sea.json'], work)
-  chmodSync(target, 0o755)
-}
-
-/**
- * A Node.js that ignores NODE_OPTIONS refuses to start if this variable is set, and no flag changes that. The executable
- * has no REPL, so it gets to look for a name that nobody sets.
- *
- * @param {Buffer} node the binary, which is modified
- */
-function withoutReplVariable(node) {
-  const offset = node.indexOf('\0NODE_REPL_EXTERNAL_MODULE\0')
-  if (offset < 0) throw new Error(`Node.js ${SHIPPED_NODE} does not read NODE_REPL_EXTERNAL_MODULE`)
-  node.write('\0VOID', offset)
-  return node
-}
-
 /**
  * Saves the Dockerfile's image, for the engine's architecture. It is the only file that is not reproducible: the engine
  * records the time in it, and the tag of its base image moves.
- *
- * @param {string} work @param {string} out
  */
-function writeImage(work, out) {
+function writeImage(work: string, out: string): void {
   const { error, status } = spawnSync('docker', ['info'], { stdio: 'ignore' })
   if (status !== 0) {
     const reason = error ? 'Docker is not installed' : '`docker info` cannot reach an engine'
@@ -200,17 +151,12 @@ function writeImage(work, out) {
   )
 }
 
-/** @param {string} arch */
-function nodePackage(arch) {
+function nodePackage(arch: string): string {
   return tool(`node-linux-${arch}@${SHIPPED_NODE}`)
 }
 
-/**
- * Installs a package that only releases need, and returns its directory.
- *
- * @param {string} specifier
- */
-function tool(specifier) {
+/** Installs a package that only releases need, and returns its directory. */
+function tool(specifier: string): string {
   const prefix = join(ROOT, '.cache', 'tools', specifier)
   const directory = join(prefix, 'node_modules', specifier.replace(/@.*/, ''))
   if (existsSync(directory)) return directory
@@ -221,15 +167,13 @@ function tool(specifier) {
   return directory
 }
 
-/** @param {Buffer} bytes */
-function sha256(bytes) {
+function sha256(bytes: Buffer): string {
   return createHash('sha256').update(bytes).digest('hex')
 }
 
-/** @param {string} program @param {string[]} args */
-function run(program, args, cwd = ROOT) {
+function run(program: string, args: string[]): Buffer {
   return execFileSync(program, args, {
-    cwd,
+    cwd: ROOT,
     stdio: 'pipe',
     maxBuffer: 2 ** 28,
   })
