@@ -44,8 +44,8 @@ const READ_ONLY_ROOT = `export PATH=/usr/sbin:/usr/bin
 
 const RUNS = 15
 
-/** Allows for the noise of a busy machine. */
-const MAX_CPU_RATIO = 1.1
+/** These allow for the noise of a busy machine. A node's start also takes about a tenth more than from files. */
+const MAX_CPU_RATIOS: Readonly<Record<string, number>> = { put: 1.1, status: 1.1, serve: 1.3 }
 
 export function mountObstacle(): string | false {
   return (
@@ -141,22 +141,26 @@ async function useEtcdApi(url: string): Promise<void> {
 }
 
 /**
- * Commands take no more CPU time than from files on a disk.
+ * Compares the CPU time of a start with that from files on a disk.
  *
  * @param baseline another `balsa`. Default: that of the Debian package.
  */
 export async function compareStartUp(baseline?: string): Promise<void> {
   const programs = [executable('x64'), baseline ?? join(await installPackage(), 'usr/bin/balsa')]
   await using node = await startNode(executable('x64'))
-  for (const args of [['put', 'greeting', 'hello'], ['status'], ['serve', '--help']]) {
+  const measures: Record<string, (program: string) => Promise<number>> = {
+    put: (program) => cpuMs([program, 'put', 'greeting', 'hello'], node.env),
+    status: (program) => cpuMs([program, 'status'], node.env),
+    serve: cpuMsUntilLeader,
+  }
+  for (const [name, measure] of Object.entries(measures)) {
     const samples = programs.map((): number[] => [])
     for (let i = 0; i < RUNS; i++)
-      for (const [j, program] of programs.entries())
-        samples[j]!.push(await cpuMs([program, ...args], node.env))
+      for (const [j, program] of programs.entries()) samples[j]!.push(await measure(program))
     const [own = 0, other = 0] = samples.map((each) => each.sort((a, b) => a - b)[Math.floor(RUNS / 2)])
-    const result = `${args.join(' ')} takes ${own} ms of CPU time, and ${other} ms in the baseline`
+    const result = `${name} takes ${own} ms of CPU time, and ${other} ms in the baseline`
     console.log(`  ${result}`)
-    assert.ok(own <= other * MAX_CPU_RATIO, result)
+    assert.ok(own <= other * MAX_CPU_RATIOS[name]!, result)
   }
 }
 
@@ -168,20 +172,36 @@ async function cpuMs(program: Program, env: NodeJS.ProcessEnv): Promise<number> 
   return Math.round(1000 * (Number(user) + Number(system)))
 }
 
-async function startNode(program: string, settings: NodeJS.ProcessEnv = {}) {
+async function cpuMsUntilLeader(program: string): Promise<number> {
   const [client, peer] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`)
-  const env = { ...BARE, BALSA_ENDPOINTS: client }
-  const balsa = (...args: string[]) => run([executable('x64'), ...args], env)
-  const serve = [
+  await using node = new Background(serveCommand(program, client!, peer!), BARE)
+  await until('a leader', () => node.output.includes('is the leader'), {
+    timeoutMs: 120_000,
+    evidence: () => node.output,
+  })
+  // The user and system times, in hundredths of a second.
+  const [user, system] = readFileSync(`/proc/${node.child.pid}/stat`, 'utf8').split(' ').slice(13)
+  return 10 * (Number(user) + Number(system))
+}
+
+function serveCommand(program: string, client: string, peer: string): Program {
+  return [
+    program,
     'serve',
     '--data',
     mkdtempSync(join(work, 'data-')),
     '--listen',
-    client!,
+    client,
     '--peer-listen',
-    peer!,
+    peer,
   ]
-  const node = new Background([program, ...serve], { ...env, ...settings })
+}
+
+async function startNode(program: string, settings: NodeJS.ProcessEnv = {}) {
+  const [client, peer] = (await reservePorts(2)).map((port) => `127.0.0.1:${port}`)
+  const env = { ...BARE, BALSA_ENDPOINTS: client }
+  const balsa = (...args: string[]) => run([executable('x64'), ...args], env)
+  const node = new Background(serveCommand(program, client!, peer!), { ...env, ...settings })
   await statusWhen(balsa, () => true).catch(async () => {
     await node[Symbol.asyncDispose]()
     assert.fail(node.output)

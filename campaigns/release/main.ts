@@ -92,7 +92,11 @@ const STEPS: readonly Step[] = [
   },
   { name: 'replaced', title: 'a node whose executable is replaced', run: replaceExecutable },
   { name: 'inlined', title: 'the packages that the executable inlines', run: useInlinedPackages },
-  { name: 'start-up', title: 'the CPU time of short commands', run: () => compareStartUp(flags.baseline) },
+  {
+    name: 'start-up',
+    title: "the CPU time of short commands, and of a node's start",
+    run: () => compareStartUp(flags.baseline),
+  },
   { name: 'deb', title: 'the Debian package', run: usePackage },
   {
     name: 'lintian',
@@ -194,6 +198,7 @@ async function useNode(name: string, program: Program): Promise<void> {
     node.child.kill('SIGKILL')
   }
   await using _node = new Background(serve, env)
+  await statusWhen(balsa, () => true)
   assert.equal(await balsa('get', 'greeting'), 'hello\n')
 }
 

@@ -10,9 +10,9 @@ const KEPT_PACKAGES = ['level', 'second-level', 'commander']
 /** The entry point, and the module that it loads before the program. */
 const FIRST_MODULES = ['dist/cli/main.js', 'dist/workarounds/descriptors.js']
 
-const FORWARDER = `const require = process.getBuiltinModule('node:module').createRequire(import.meta.url)
-export const { runProcess } = require('../cli/program.cjs')
-`
+/** What the bundles of the store commands and of `serve` leave out, because they would have to parse it. */
+const NOT_FOR_STORE = /^\.\/commands\/|\/server\/node\.js$/
+const NOT_FOR_SERVE = /^\.\/commands\/(?!.*\/serve\.js$)/
 
 /**
  * Replaces the program's modules with bundles, which `dist/cli/main.js` finds under the names that it always imports.
@@ -36,11 +36,17 @@ export async function assetsOf(
       await bundle(root, { entryPoints: [path], format: 'esm', plugins: [ONLY_STATIC_IMPORTS] }),
     )
   const leftOut = new Set<string>()
-  assets.set('dist/cli/store-commands.cjs', await bundleCommands(root, [], [onlyStoreCommands(leftOut)]))
+  for (const [name, unneeded] of Object.entries({ 'store-commands': NOT_FOR_STORE, serve: NOT_FOR_SERVE }))
+    assets.set(`dist/cli/${name}.cjs`, await bundleCommands(root, [], [leavingOut(unneeded, leftOut)]))
   assets.set('dist/cli/program.cjs', await bundleCommands(root, [...leftOut].sort(), []))
-  for (const path of ['dist/cli/process.js', 'dist/serve/process.js'])
-    assets.set(path, Buffer.from(FORWARDER))
+  assets.set('dist/cli/process.js', forwarderTo('./program.cjs'))
+  assets.set('dist/serve/process.js', forwarderTo('../cli/serve.cjs'))
   return assets
+}
+
+function forwarderTo(path: string): Buffer {
+  const require = "process.getBuiltinModule('node:module').createRequire(import.meta.url)"
+  return Buffer.from(`export const { runProcess } = ${require}('${path}')\n`)
 }
 
 const ONLY_STATIC_IMPORTS: Plugin = {
@@ -54,7 +60,7 @@ const ONLY_STATIC_IMPORTS: Plugin = {
 /**
  * Bundles the command line as CommonJS, which evaluates a module only when a command needs it.
  *
- * @param exported modules that the other bundle may load from this one, relative to `dist/cli`
+ * @param exported modules that the other bundles may load from this one, relative to `dist/cli`
  */
 function bundleCommands(root: string, exported: readonly string[], plugins: Plugin[]): Promise<Buffer> {
   const lines = [
@@ -74,17 +80,18 @@ function bundleCommands(root: string, exported: readonly string[], plugins: Plug
 }
 
 /**
- * Leaves out the node and the other commands, which a `put` would have to parse. Help may still load them.
+ * Leaves lazily loaded modules out of a bundle. If help needs one after all, it comes from the whole program.
  *
  * @param leftOut receives their paths
  */
-function onlyStoreCommands(leftOut: Set<string>): Plugin {
+function leavingOut(unneeded: RegExp, leftOut: Set<string>): Plugin {
   const namespace = 'left-out'
   return {
     name: namespace,
     setup(build) {
-      build.onResolve({ filter: /^\.\/commands\/|\/server\/node\.js$/ }, ({ kind, importer, path }) => {
+      build.onResolve({ filter: /./ }, ({ kind, importer, path }) => {
         if (kind !== 'dynamic-import' || !['program.js', 'process.js'].includes(basename(importer))) return
+        if (!unneeded.test(path)) return
         leftOut.add(path)
         return { path, namespace }
       })
