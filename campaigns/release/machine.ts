@@ -68,7 +68,8 @@ export function statusWhen(
       },
       () => undefined,
     )
-  return until('the cluster', look, { timeoutMs: 120_000 })
+  // An emulated node on a busy machine takes minutes to start.
+  return until('the cluster', look, { timeoutMs: 300_000 })
 }
 
 /** Installs a Debian package under a root directory, by default a new one, and returns that. */
