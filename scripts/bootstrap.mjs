@@ -34,7 +34,7 @@ async function main(argv) {
     console.error(problem)
     process.exit(1)
   }
-  const setup = await import('./lib/setup.mjs')
+  const setup = await import('./lib/setup.ts')
   const packages = await import('./lib/packages.mjs')
   const command = argv[0] === undefined ? '' : argv[0]
   const flags = argv.slice(1)
@@ -64,7 +64,7 @@ async function main(argv) {
     process.argv = [process.execPath, site].concat(flags)
     await import(url.pathToFileURL(site).href)
   } else if (command === 'test') {
-    const test = await import('./test.mjs')
+    const test = await import('./test.ts')
     await test.main(root, flags)
   } else if (program !== undefined) {
     const typescript = await import('./lib/typescript.mjs')

@@ -6,7 +6,7 @@ import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync 
 import { dirname, join, relative } from 'node:path'
 import { parseArgs } from 'node:util'
 import { takeLock } from '../scripts/lib/lock.mjs'
-import { runNpm } from '../scripts/lib/setup.mjs'
+import { runNpm } from '../scripts/lib/setup.ts'
 import { RUN_TYPESCRIPT } from '../scripts/lib/typescript.mjs'
 import { brokenLinks } from './links.mjs'
 import { writePages } from './pages.mjs'

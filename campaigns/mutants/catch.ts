@@ -1,4 +1,4 @@
-import { runTestFiles, WHOLE_FILE } from '../../scripts/lib/test-file.mjs'
+import { runTestFiles, WHOLE_FILE } from '../../scripts/lib/test-file.ts'
 import type { Catcher } from './mutant.ts'
 import { StartupError, runSeeds } from './seeds.ts'
 

@@ -1,7 +1,7 @@
 // The program behind `npm run check`. Like the gate, it imports no packages.
 import { resolve } from 'node:path'
 import { parseArgs } from 'node:util'
-import { setUp } from '../lib/setup.mjs'
+import { setUp } from '../lib/setup.ts'
 import { findChange } from './change.mjs'
 import { ROOT } from './needs.mjs'
 import { firstTierOf } from './parts.mjs'

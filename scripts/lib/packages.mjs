@@ -14,8 +14,8 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
-import { bundleClient, hasTypes } from './bundles.mjs'
-import { buildProblem, commitOf, runNpm, setUp } from './setup.mjs'
+import { bundleClient, hasTypes } from './bundles.ts'
+import { buildProblem, commitOf, runNpm, setUp } from './setup.ts'
 
 /** The versions that `balsa-client` accepts. `.ci/grpc-js-range` tests both ends. */
 export const GRPC_JS_RANGE = '^1.14.0'

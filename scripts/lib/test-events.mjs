@@ -2,7 +2,7 @@ import { appendFileSync } from 'node:fs'
 import { inspect } from 'node:util'
 
 /**
- * A node:test reporter that writes events as JSON lines to the file named by `BALSA_TEST_EVENTS`, for scripts/test.mjs.
+ * A node:test reporter that writes events as JSON lines to the file named by `BALSA_TEST_EVENTS`, for scripts/test.ts.
  * Writes are synchronous, so they survive a crash. With `BALSA_TEST_STOP=at failure`, it exits at the first failure.
  *
  * @typedef {object} TestEvent

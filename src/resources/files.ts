@@ -2,7 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { gunzipSync } from 'node:zlib'
 
 // Resources are the parts of the program that only some nodes need: large packages, the console's front end, and the
-// .proto files for reflection. The build compresses each into a file; see scripts/lib/bundles.mjs.
+// .proto files for reflection. The build compresses each into a file; see scripts/lib/bundles.ts.
 
 /** The path is the same from `src`, from `dist` and from the bundles. */
 const DIRECTORY = '../../dist/resources/'

@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path'
 import { beforeEach, describe, it } from 'node:test'
 import { nodeProblem } from '../../scripts/bootstrap.mjs'
 import { prepare } from '../../scripts/lib/packages.mjs'
-import { buildProblem, hashOfSources, installProblem } from '../../scripts/lib/setup.mjs'
+import { buildProblem, hashOfSources, installProblem } from '../../scripts/lib/setup.ts'
 import { nodeProblem as commandProblem } from '../../src/cli/node-version.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 

@@ -6,7 +6,7 @@ import { describe, it } from 'node:test'
 import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
-const RUNNER = new URL('../../scripts/test.mjs', import.meta.url).href
+const RUNNER = new URL('../../scripts/test.ts', import.meta.url).href
 const IMPORT = "import { before, beforeEach, describe, it } from 'node:test'\n"
 
 /** Gives the reporter time to see that the test has started. */

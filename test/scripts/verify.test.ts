@@ -18,7 +18,7 @@ describe('npm run verify', () => {
     [join('..', 'outside.ts'), 2, /outside\.ts is not a file/],
   ] as const)
     it(`checks nothing with ${arg}`, () => {
-      const { status, stdout, stderr } = run(ROOT, 'verify.mjs', arg)
+      const { status, stdout, stderr } = run(ROOT, 'verify.ts', arg)
       assert.match(stdout + stderr, output)
       assert.doesNotMatch(stdout, /[✔✖]/)
       assert.equal(status, code)

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
-import { setUp } from '../../../scripts/lib/setup.mjs'
+import { setUp } from '../../../scripts/lib/setup.ts'
 import { COMMAND_LINES, flagsOf, jsonShapes, Project, RELEASES, type Snapshot } from './release.ts'
 
 const ROOT = join(RELEASES, '../../..')

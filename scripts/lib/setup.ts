@@ -23,7 +23,7 @@ import {
   bundleTypes,
   compile,
   hasTypes,
-} from './bundles.mjs'
+} from './bundles.ts'
 import { takeLock } from './lock.mjs'
 
 const ON_WINDOWS = process.platform === 'win32'
@@ -36,12 +36,15 @@ const SOURCES = ['src', 'protos', 'tsconfig.json', 'tsconfig.build.json', 'packa
  * renamed into place, so a node running from this clone never sees a partial result, and a failure changes nothing.
  * Concurrent calls wait for each other.
  *
- * @param {string} root the clone
- * @param {{ rebuild?: boolean, types?: boolean }} [options] `rebuild`: build even if nothing changed. `types`: also
+ * @param root the clone
+ * @param options `rebuild`: build even if nothing changed. `types`: also
  *   build the type declarations, which only packages need
- * @returns {Promise<boolean>} whether it succeeded; errors have already been printed
+ * @returns whether it succeeded; errors have already been printed
  */
-export async function setUp(root, options = {}) {
+export async function setUp(
+  root: string,
+  options: { rebuild?: boolean; types?: boolean } = {},
+): Promise<boolean> {
   const isTyped = () => !options.types || hasTypes(root)
   if (!options.rebuild && !installProblem(root) && hasCommand(root) && !buildProblem(root) && isTyped())
     return true
@@ -64,17 +67,12 @@ export async function setUp(root, options = {}) {
   }
 }
 
-/** @param {string} text */
-function log(text) {
+function log(text: string): void {
   // Standard output belongs to the calling command, such as `npm pack --json`.
   console.error(`balsa: ${text}`)
 }
 
-/**
- * @param {string} what
- * @param {() => Promise<boolean>} work
- */
-async function timed(what, work) {
+async function timed(what: string, work: () => Promise<boolean>): Promise<boolean> {
   const startedAt = performance.now()
   log(`${what} …`)
   const done = await work()
@@ -84,24 +82,20 @@ async function timed(what, work) {
 
 // ---- packages ----
 
-/**
- * @typedef {object} LockedPackage
- * @property {string} [version]
- * @property {string} [integrity]
- * @property {boolean} [optional]
- * @property {string[]} [os]
- * @property {string[]} [cpu]
- * @property {string[]} [libc]
- */
+interface LockedPackage {
+  version?: string
+  integrity?: string
+  optional?: boolean
+  os?: string[]
+  cpu?: string[]
+  libc?: string[]
+}
 
 /**
  * Returns why the packages must be installed, or `undefined` if they match the lock file. Relies on
  * `node_modules/.package-lock.json`, which npm writes last, so a manual `npm ci` counts too.
- *
- * @param {string} root
- * @returns {string | undefined}
  */
-export function installProblem(root) {
+export function installProblem(root: string): string | undefined {
   const modules = join(root, 'node_modules')
   if (!existsSync(modules)) return 'nothing is installed yet'
   const installed = readPackages(join(modules, '.package-lock.json'))
@@ -120,21 +114,15 @@ export function installProblem(root) {
   return undefined
 }
 
-/**
- * @param {string} file
- * @returns {Record<string, LockedPackage> | undefined}
- */
-function readPackages(file) {
+function readPackages(file: string): Record<string, LockedPackage> | undefined {
   const text = readText(file)
-  return text === undefined ? undefined : JSON.parse(text).packages
+  return text === undefined
+    ? undefined
+    : (JSON.parse(text) as { packages: Record<string, LockedPackage> }).packages
 }
 
-/**
- * Whether npm is sure to install an optional package. It chooses among the builds for different C libraries by itself.
- *
- * @param {LockedPackage} expected
- */
-function isNeededHere(expected) {
+/** Whether npm is sure to install an optional package. It chooses among the builds for different C libraries by itself. */
+function isNeededHere(expected: LockedPackage): boolean {
   return (
     expected.libc === undefined &&
     (expected.os ?? [process.platform]).includes(process.platform) &&
@@ -142,30 +130,26 @@ function isNeededHere(expected) {
   )
 }
 
-/** @param {string} root */
-function commandFile(root) {
+function commandFile(root: string): string {
   return join(root, 'node_modules', '.bin', ON_WINDOWS ? 'balsa.cmd' : 'balsa')
 }
 
-/** @param {string} root */
-function hasCommand(root) {
+function hasCommand(root: string): boolean {
   return lstatSync(commandFile(root), { throwIfNoEntry: false }) !== undefined
 }
 
 /**
  * Links `balsa` to this clone. npm links only the commands of dependencies, so `npx` would keep its own copy or
  * look for a package of that name in the registry.
- * @param {string} root
  */
-function linkCommand(root) {
+function linkCommand(root: string): void {
   rmSync(commandFile(root), { force: true })
   // Windows restricts symlinks, and cannot execute JavaScript files directly.
   if (ON_WINDOWS) writeFileSync(commandFile(root), '@node "%~dp0..\\..\\dist\\cli\\main.js" %*\r\n')
   else symlinkSync(join('..', '..', 'dist', 'cli', 'main.js'), commandFile(root))
 }
 
-/** @param {string} root */
-async function install(root) {
+async function install(root: string): Promise<boolean> {
   const tempDir = join(root, '.cache', `install-${process.pid}`)
   mkdirSync(tempDir, { recursive: true })
   for (const file of ['package.json', 'package-lock.json', '.npmrc'])
@@ -185,25 +169,18 @@ async function install(root) {
 
 // ---- dist ----
 
-/**
- * Returns why `dist` must be built, or `undefined` if it is up to date.
- *
- * @param {string} root
- * @returns {string | undefined}
- */
-export function buildProblem(root) {
+/** Returns why `dist` must be built, or `undefined` if it is up to date. */
+export function buildProblem(root: string): string | undefined {
   const stamp = readText(stampFile(join(root, 'dist')))
   if (stamp === undefined) return 'there is no build yet'
   return stamp === hashOfSources(root) ? undefined : 'the sources changed'
 }
 
-/** @param {string} dir */
-function stampFile(dir) {
+function stampFile(dir: string): string {
   return join(dir, '.sources')
 }
 
-/** @param {string} root */
-async function build(root) {
+async function build(root: string): Promise<boolean> {
   // At the same depth as dist, because source maps contain relative paths.
   const tempDir = `.build-${process.pid}`
   const before = hashOfSources(root)
@@ -223,33 +200,26 @@ async function build(root) {
   return true
 }
 
-/** @param {string} root */
-async function buildTypes(root) {
+async function buildTypes(root: string): Promise<boolean> {
   const compiler = join(root, 'node_modules', '@typescript', 'native', 'bin', 'tsc')
   const args = [compiler, '-p', 'tsconfig.build.json', '--noCheck']
   return (await run(process.execPath, args, root)) === 0 && bundleTypes(root)
 }
 
-/**
- * The commit that the sources are from, with `-dirty` if they differ from it. Empty if unknown.
- * @param {string} root
- */
-export function commitOf(root) {
+/** The commit that the sources are from, with `-dirty` if they differ from it. Empty if unknown. */
+export function commitOf(root: string): string {
   // Git would otherwise report the commit of any repository that contains this directory.
   if (!existsSync(join(root, '.git'))) return ''
-  /** @param {string[]} args */
-  const git = (...args) => spawnSync('git', ['--no-optional-locks', ...args], { cwd: root, encoding: 'utf8' })
+  const git = (...args: string[]) =>
+    spawnSync('git', ['--no-optional-locks', ...args], { cwd: root, encoding: 'utf8' })
   const head = git('rev-parse', 'HEAD')
   if (head.status !== 0) return ''
   const isDirty = git('status', '--porcelain', '--', ...SOURCES).stdout !== ''
   return head.stdout.slice(0, 8) + (isDirty ? '-dirty' : '')
 }
 
-/**
- * A hash of all build inputs.
- * @param {string} root
- */
-export function hashOfSources(root) {
+/** A hash of all build inputs. */
+export function hashOfSources(root: string): string {
   const hash = createHash('sha256')
   for (const source of SOURCES) {
     for (const file of listFiles(join(root, source))) {
@@ -260,12 +230,8 @@ export function hashOfSources(root) {
   return hash.digest('hex')
 }
 
-/**
- * Lists a directory's files recursively, as sorted relative paths. Returns `['']` if `path` is a file.
- * @param {string} path
- * @returns {string[]}
- */
-function listFiles(path) {
+/** Lists a directory's files recursively, as sorted relative paths. Returns `['']` if `path` is a file. */
+function listFiles(path: string): string[] {
   try {
     const entries = readdirSync(path, { recursive: true, withFileTypes: true })
     const files = entries.filter((entry) => entry.isFile())
@@ -278,33 +244,21 @@ function listFiles(path) {
 
 // ---- helpers ----
 
-/**
- * Replaces the directory `name` with `finished`. It is missing for a few microseconds between the two renames.
- * @param {string} root
- * @param {string} finished
- * @param {string} name
- */
-function replaceDirectory(root, finished, name) {
+/** Replaces the directory `name` with `finished`. It is missing for a few microseconds between the two renames. */
+function replaceDirectory(root: string, finished: string, name: string): void {
   const old = join(root, '.cache', `old-${name}-${process.pid}`)
   if (existsSync(join(root, name))) renameSync(join(root, name), old)
   renameSync(finished, join(root, name))
   rmSync(old, { recursive: true, force: true })
 }
 
-/**
- * Cleans up after an interrupted setup. The caller must hold the lock.
- * @param {string} root
- */
-function removeLeftovers(root) {
+/** Cleans up after an interrupted setup. The caller must hold the lock. */
+function removeLeftovers(root: string): void {
   removeEntries(join(root, '.cache'), /^(install|old)-/)
   removeEntries(root, /^\.build-/)
 }
 
-/**
- * @param {string} directory
- * @param {RegExp} pattern
- */
-function removeEntries(directory, pattern) {
+function removeEntries(directory: string, pattern: RegExp): void {
   for (const name of readdirSync(directory))
     if (pattern.test(name)) rmSync(join(directory, name), { recursive: true, force: true })
 }
@@ -312,11 +266,9 @@ function removeEntries(directory, pattern) {
 /**
  * Runs npm, preferring the one that started this script.
  *
- * @param {string[]} args
- * @param {string} cwd
- * @returns {Promise<number>} its exit code
+ * @returns its exit code
  */
-export async function runNpm(args, cwd) {
+export async function runNpm(args: string[], cwd: string): Promise<number> {
   const script = npmScript()
   if (script !== undefined) return run(process.execPath, [script, ...args], cwd)
   try {
@@ -328,8 +280,8 @@ export async function runNpm(args, cwd) {
   }
 }
 
-/** @returns {string | undefined} npm's main file, or `undefined` to run the `npm` on the PATH */
-function npmScript() {
+/** @returns npm's main file, or `undefined` to run the `npm` on the PATH */
+function npmScript(): string | undefined {
   // pnpm, Yarn and Bun set this variable too, but cannot install from npm's lock file.
   const starter = process.env['npm_execpath'] ?? ''
   if (basename(starter) === 'npm-cli.js') return starter
@@ -344,30 +296,23 @@ function npmScript() {
 /**
  * Runs a program on this terminal. If this process receives a termination signal, the program is stopped too.
  *
- * @param {string} program
- * @param {string[]} args
- * @param {string} cwd
- * @returns {Promise<number>} its exit code
+ * @returns its exit code
  */
-async function run(program, args, cwd) {
+async function run(program: string, args: string[], cwd: string): Promise<number> {
   const child = spawn(program, args, { cwd, stdio: ['ignore', process.stderr, 'inherit'] })
-  /** @param {NodeJS.Signals} signal */
-  const stop = (signal) => {
+  const stop = (signal: NodeJS.Signals) => {
     child.kill()
     // The next setup takes over the lock and removes the leftovers.
     process.exit(convertProcessSignalToExitCode(signal))
   }
   const signals = ['SIGINT', 'SIGTERM', 'SIGHUP']
   for (const signal of signals) process.on(signal, stop)
-  const [code] = await once(child, 'close')
+  const [code] = (await once(child, 'close')) as [number | null]
   for (const signal of signals) process.off(signal, stop)
   return code ?? 1
 }
 
-/**
- * @param {string} file
- * @returns {string | undefined} `undefined` if there is no such file
- */
-function readText(file) {
+/** @returns `undefined` if there is no such file */
+function readText(file: string): string | undefined {
   return existsSync(file) ? readFileSync(file, 'utf8') : undefined
 }

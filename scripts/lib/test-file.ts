@@ -1,10 +1,11 @@
-import { spawn } from 'node:child_process'
+import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import './no-cloud.mjs'
+import type { TestEvent } from './test-events.mjs'
 import { RUN_TYPESCRIPT } from './typescript.mjs'
 
 const REPORTER = new URL('./test-events.mjs', import.meta.url).href
@@ -18,44 +19,52 @@ const POLL_MS = 1000
 /** Stands for a test's name in a failure that belongs to no test. */
 export const WHOLE_FILE = '(the file)'
 
-/** @type {ProcessExit} */
-const CLEAN_EXIT = { code: 0, signal: null, timedOut: false, output: '' }
+const CLEAN_EXIT: ProcessExit = { code: 0, signal: null, timedOut: false, output: '' }
 
-/** @typedef {import('./test-events.mjs').TestEvent} TestEvent */
+export interface Failure {
+  /** The test's name including its suites. */
+  name: string
+  error: string
+}
 
-/**
- * @typedef {object} Failure
- * @property {string} name the test's name including its suites
- * @property {string} error
- */
-
-/**
- * @typedef {object} FileResult
- * @property {string} file
- * @property {string[]} earlier the files that ran before it in the same process
- * @property {number} passed
- * @property {number} skipped
- * @property {Failure[]} failures
- * @property {string[]} skips the skipped tests and why
- * @property {string} output the tests' own output (only the tail, if it is long)
- * @property {boolean} timedOut
- * @property {number} elapsedMs
- */
+export interface FileResult {
+  file: string
+  /** The files that ran before it in the same process. */
+  earlier: string[]
+  passed: number
+  skipped: number
+  failures: Failure[]
+  /** The skipped tests and why. */
+  skips: string[]
+  /** The tests' own output (only the tail, if it is long). */
+  output: string
+  timedOut: boolean
+  elapsedMs: number
+}
 
 /**
  * Runs test files in one process, and kills any processes that they leave behind. The process ends with the first file
  * that fails, so there may be fewer results than files.
  *
- * @param {string} root
- * @param {readonly string[]} files relative to `root`
- * @param {{ timeoutMs: number, grep?: string, signal: AbortSignal, stopAtFailure?: boolean, offline?: boolean, grpcJs?: boolean }} options
+ * @param files relative to `root`
+ * @param options
  *   timeoutMs: for each file
  *   stopAtFailure: stop after the first failing test
  *   offline: the tests connect to no other machine
  *   grpcJs: the client library uses grpc-js
- * @returns {AsyncGenerator<FileResult>}
  */
-export async function* runTestFiles(root, files, options) {
+export async function* runTestFiles(
+  root: string,
+  files: readonly string[],
+  options: {
+    timeoutMs: number
+    grep?: string
+    signal: AbortSignal
+    stopAtFailure?: boolean
+    offline?: boolean
+    grpcJs?: boolean
+  },
+): AsyncGenerator<FileResult> {
   const tempDir = mkdtempSync(join(tmpdir(), 'balsa-test-'))
   const events = join(tempDir, 'events')
   try {
@@ -80,7 +89,7 @@ export async function* runTestFiles(root, files, options) {
         if (i < reported || end === undefined) continue
         yield {
           ...toFileResult(next === undefined ? run.events : [...run.events, { type: 'end' }], end, options),
-          file: /** @type {string} */ (files[reported++]),
+          file: files[reported++] as string,
           earlier: files.slice(0, i),
           elapsedMs: (next?.startedAt ?? Date.now()) - run.startedAt,
         }
@@ -94,14 +103,11 @@ export async function* runTestFiles(root, files, options) {
 /**
  * Divides the events of a process among its files, and removes the suite that a batch puts around each.
  *
- * @param {TestEvent[]} events
- * @param {number} startedAt
- * @returns {{ startedAt: number, events: TestEvent[] }[]} at least one
+ * @returns at least one
  */
-function splitByFile(events, startedAt) {
+function splitByFile(events: TestEvent[], startedAt: number): { startedAt: number; events: TestEvent[] }[] {
   if (events[0]?.type !== 'file') return [{ startedAt, events }]
-  /** @type {{ startedAt: number, events: TestEvent[] }[]} */
-  const runs = []
+  const runs: { startedAt: number; events: TestEvent[] }[] = []
   for (const event of events) {
     const { type, nesting, at = startedAt } = event
     if (type === 'file') runs.push({ startedAt: at, events: [] })
@@ -112,22 +118,22 @@ function splitByFile(events, startedAt) {
   return runs
 }
 
-/**
- * @typedef {object} ProcessExit
- * @property {number | null} code
- * @property {NodeJS.Signals | null} signal
- * @property {boolean} timedOut
- * @property {string} output
- */
+export interface ProcessExit {
+  code: number | null
+  signal: NodeJS.Signals | null
+  timedOut: boolean
+  output: string
+}
 
 /**
- * @param {string} root
- * @param {string[]} args
- * @param {{ deadline: () => number, signal: AbortSignal, env: NodeJS.ProcessEnv }} options
+ * @param options
  *   deadline: in Unix milliseconds; it may move forward
- * @returns {Promise<ProcessExit>}
  */
-function runProcess(root, args, options) {
+function runProcess(
+  root: string,
+  args: string[],
+  options: { deadline: () => number; signal: AbortSignal; env: NodeJS.ProcessEnv },
+): Promise<ProcessExit> {
   return new Promise((resolve, reject) => {
     // Start a new process group, so that everything the test spawns can be killed with it.
     const child = spawn(process.execPath, args, {
@@ -138,12 +144,11 @@ function runProcess(root, args, options) {
     })
     let output = ''
     let timedOut = false
-    const append = (/** @type {string} */ text) => (output = (output + text).slice(-MAX_OUTPUT_LENGTH))
+    const append = (text: string) => (output = (output + text).slice(-MAX_OUTPUT_LENGTH))
     child.stdout.setEncoding('utf8').on('data', append)
     child.stderr.setEncoding('utf8').on('data', append)
     const kill = () => killGroup(child)
-    /** @type {NodeJS.Timeout | undefined} */
-    let timer
+    let timer: NodeJS.Timeout | undefined
     const checkDeadline = () => {
       const leftMs = options.deadline() - Date.now()
       timedOut = leftMs <= 0
@@ -163,8 +168,7 @@ function runProcess(root, args, options) {
   })
 }
 
-/** @param {import('node:child_process').ChildProcess} leader */
-function killGroup(leader) {
+function killGroup(leader: ChildProcess): undefined {
   if (leader.pid === undefined) return
   // Windows has no process groups, but there the children of a Node process die with it.
   if (process.platform === 'win32') return void leader.kill()
@@ -175,27 +179,22 @@ function killGroup(leader) {
   }
 }
 
-/**
- * @param {string} file
- * @returns {TestEvent[]}
- */
-function readEvents(file) {
+function readEvents(file: string): TestEvent[] {
   if (!existsSync(file)) return []
   const lines = readFileSync(file, 'utf8').split('\n')
-  return lines.filter((line) => line.endsWith('}')).map((line) => JSON.parse(line))
+  return lines.filter((line) => line.endsWith('}')).map((line) => JSON.parse(line) as TestEvent)
 }
 
 /**
  * Computes a file's result from its events and exit status. The file fails if it exits before its tests finish, or
  * exits with an error although they all passed.
- *
- * @param {TestEvent[]} events
- * @param {ProcessExit} exit
- * @param {{ timeoutMs: number }} options
  */
-function toFileResult(events, exit, options) {
-  /** @type {Omit<FileResult, 'earlier' | 'elapsedMs' | 'file'>} */
-  const result = {
+function toFileResult(
+  events: TestEvent[],
+  exit: ProcessExit,
+  options: { timeoutMs: number },
+): Omit<FileResult, 'file' | 'earlier' | 'elapsedMs'> {
+  const result: Omit<FileResult, 'earlier' | 'elapsedMs' | 'file'> = {
     passed: 0,
     skipped: 0,
     failures: [],
@@ -203,10 +202,9 @@ function toFileResult(events, exit, options) {
     output: exit.output,
     timedOut: exit.timedOut,
   }
-  /** @type {string[]} the names of the suites and tests that are open */
-  const path = []
-  /** @type {string | undefined} */
-  let last
+  // The names of the suites and tests that are open.
+  const path: string[] = []
+  let last: string | undefined
   let warnings = ''
   for (const event of events) {
     const nesting = event.nesting ?? 0
@@ -227,8 +225,7 @@ function toFileResult(events, exit, options) {
   }
   const finished = events.at(-1)?.type === 'end'
   const running = last === undefined ? '' : `; last test started: ${last}`
-  const fail = (/** @type {string} */ error) =>
-    result.failures.push({ name: WHOLE_FILE, error: error + warnings })
+  const fail = (error: string) => result.failures.push({ name: WHOLE_FILE, error: error + warnings })
   if (exit.timedOut) fail(`timed out after ${options.timeoutMs / 1000} s${running}`)
   else if (exit.signal !== null) fail(`killed by ${exit.signal}${running}`)
   else if (!finished) fail(`exited with code ${exit.code} before its tests finished${running}`)

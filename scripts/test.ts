@@ -4,7 +4,7 @@ import { availableParallelism } from 'node:os'
 import { join, relative } from 'node:path'
 import { convertProcessSignalToExitCode, parseArgs } from 'node:util'
 import { isInSuite, isSelected, SLOW_SUFFIX, SUITES } from './lib/suites.mjs'
-import { runTestFiles } from './lib/test-file.mjs'
+import { type FileResult, runTestFiles } from './lib/test-file.ts'
 
 /** Tests that start CPU-heavy processes. At most one runs per two CPUs. */
 const HEAVY = ['test/cluster/', 'test/chaos/local', 'test/docker/', 'test/campaigns/maelstrom/workbench']
@@ -34,10 +34,9 @@ These directories run only when named:
  * Runs the test files, prints the results and sets the exit code. The last line is `N passed, N failed, N skipped`.
  * Running no tests counts as a failure.
  *
- * @param {string} root the directory that contains `test/`
- * @param {string[]} argv
+ * @param root the directory that contains `test/`
  */
-export async function main(root, argv) {
+export async function main(root: string, argv: string[]): Promise<void> {
   const options = parse(argv)
   if (options === undefined) return
   const selected = testFiles(root).filter((file) => isSelected(file, options))
@@ -45,9 +44,8 @@ export async function main(root, argv) {
   if (options.list) return console.log(files.join('\n'))
 
   const abort = new AbortController()
-  /** @type {NodeJS.Signals | undefined} */
-  let receivedSignal
-  for (const signal of /** @type {NodeJS.Signals[]} */ (['SIGINT', 'SIGTERM', 'SIGHUP'])) {
+  let receivedSignal: NodeJS.Signals | undefined
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as NodeJS.Signals[]) {
     process.on(signal, () => {
       receivedSignal = signal
       abort.abort()
@@ -63,23 +61,20 @@ export async function main(root, argv) {
   summarize(results, performance.now() - startedAt)
 }
 
-/**
- * @typedef {object} Options
- * @property {string[]} paths
- * @property {string[]} except
- * @property {string | undefined} grep
- * @property {string | undefined} shuffle the seed
- * @property {number} timeoutMs
- * @property {boolean} slow
- * @property {boolean} grpcJs
- * @property {boolean} list
- */
+interface Options {
+  paths: string[]
+  except: string[]
+  grep: string | undefined
+  /** The seed. */
+  shuffle: string | undefined
+  timeoutMs: number
+  slow: boolean
+  grpcJs: boolean
+  list: boolean
+}
 
-/**
- * @param {string[]} argv
- * @returns {Options | undefined} `undefined` after printing the help or a usage error
- */
-function parse(argv) {
+/** @returns `undefined` after printing the help or a usage error */
+function parse(argv: string[]): Options | undefined {
   try {
     const { values, positionals } = parseArgs({
       args: argv,
@@ -115,11 +110,8 @@ function parse(argv) {
   }
 }
 
-/**
- * @param {string} root
- * @returns {string[]} sorted paths relative to `root`, with forward slashes
- */
-function testFiles(root) {
+/** @returns sorted paths relative to `root`, with forward slashes */
+function testFiles(root: string): string[] {
   const dirs = ['test', 'examples'].map((name) => join(root, name)).filter((dir) => existsSync(dir))
   const paths = dirs.flatMap((dir) =>
     readdirSync(dir, { recursive: true, encoding: 'utf8' }).map((name) => join(dir, name)),
@@ -128,31 +120,19 @@ function testFiles(root) {
   return tests.map((path) => relative(root, path).replaceAll('\\', '/')).sort()
 }
 
-/**
- * Any two files keep their order for a seed, whichever others are selected, so a failure can be narrowed down.
- *
- * @param {string[]} files
- * @param {string} seed
- */
-function shuffled(files, seed) {
-  const rank = (/** @type {string} */ file) => createHash('sha256').update(`${seed} ${file}`).digest()
+/** Any two files keep their order for a seed, whichever others are selected, so a failure can be narrowed down. */
+function shuffled(files: string[], seed: string): string[] {
+  const rank = (file: string) => createHash('sha256').update(`${seed} ${file}`).digest()
   return [...files].sort((a, b) => rank(a).compare(rank(b)))
 }
 
-/** @param {string} file */
-function isHeavy(file) {
+function isHeavy(file: string): boolean {
   return HEAVY.some((dir) => file.startsWith(dir))
 }
 
-/**
- * Groups the files that share a process. Batches get smaller toward the end, so that all workers finish together.
- *
- * @param {string[]} files
- * @param {number} workers
- * @returns {string[][]}
- */
-function batchesOf(files, workers) {
-  const isAlone = (/** @type {string} */ file) => file.endsWith(SLOW_SUFFIX) || isInSuite(file)
+/** Groups the files that share a process. Batches get smaller toward the end, so that all workers finish together. */
+function batchesOf(files: string[], workers: number): string[][] {
+  const isAlone = (file: string) => file.endsWith(SLOW_SUFFIX) || isInSuite(file)
   const batches = files.filter(isAlone).map((file) => [file])
   for (const rest = files.filter((file) => !isAlone(file)); rest.length > 0;) {
     const size = Math.min(Math.max(Math.ceil(rest.length / (2 * workers)), BATCH_FILES.min), BATCH_FILES.max)
@@ -161,25 +141,21 @@ function batchesOf(files, workers) {
   return batches
 }
 
-/**
- * Runs the files, in at most one process per CPU at a time. Heavy ones go first, because they take longest.
- *
- * @param {string} root
- * @param {string[]} files
- * @param {Options & { signal: AbortSignal }} options
- */
-async function runAll(root, files, options) {
-  /** @type {Map<string, import('./lib/test-file.mjs').FileResult>} */
-  const results = new Map()
+/** Runs the files, in at most one process per CPU at a time. Heavy ones go first, because they take longest. */
+async function runAll(
+  root: string,
+  files: string[],
+  options: Options & { signal: AbortSignal },
+): Promise<Map<string, FileResult>> {
+  const results: Map<string, FileResult> = new Map()
   const workers = Math.min(Math.max(2, availableParallelism()), 8)
   const heavyWorkers = Math.floor(workers / 2)
   const heavy = files.filter(isHeavy).map((file) => [file])
   const others = files.filter((file) => !isHeavy(file))
   // A pattern would also match the suite that a batch puts around each file.
   const light = options.grep === undefined ? batchesOf(others, workers) : others.map((file) => [file])
-  const work = async (/** @type {boolean} */ takesHeavy) => {
-    /** @type {string[] | undefined} */
-    let batch
+  const work = async (takesHeavy: boolean) => {
+    let batch: string[] | undefined
     while (!options.signal.aborted) {
       if (!batch?.length) batch = (takesHeavy ? heavy.shift() : undefined) ?? light.shift()
       if (batch === undefined) return
@@ -195,12 +171,8 @@ async function runAll(root, files, options) {
   return results
 }
 
-/**
- * A summary line for a file, and the details of its failures.
- *
- * @param {import('./lib/test-file.mjs').FileResult} result
- */
-function reportOf(result) {
+/** A summary line for a file, and the details of its failures. */
+function reportOf(result: FileResult): string {
   const failed = result.failures.length
   const counts = [`${result.passed} passed`]
   if (failed > 0) counts.push(`${failed} failed`)
@@ -216,16 +188,11 @@ function reportOf(result) {
   return lines.join('\n')
 }
 
-/** @param {string} text */
-function indent(text) {
+function indent(text: string): string {
   return text.replaceAll(/^(?=.)/gm, '    ')
 }
 
-/**
- * @param {Map<string, import('./lib/test-file.mjs').FileResult>} results
- * @param {number} elapsedMs
- */
-function summarize(results, elapsedMs) {
+function summarize(results: Map<string, FileResult>, elapsedMs: number): void {
   const all = [...results.values()]
   const passed = all.reduce((sum, result) => sum + result.passed, 0)
   const failed = all.reduce((sum, result) => sum + result.failures.length, 0)

@@ -1,6 +1,7 @@
 import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, join, posix } from 'node:path'
 import { gzipSync } from 'node:zlib'
+import type { BuildOptions, BuildResult, Metafile, OnLoadResult, Plugin } from 'esbuild'
 
 /**
  * This module imports devDependencies, of which it uses a small fraction. That fraction is inlined. A node imports it at
@@ -17,17 +18,14 @@ const PREFER_ES_MODULES = { mainFields: ['module', 'main'], conditions: ['module
 /**
  * Compiles each source file to JavaScript. It only strips the types; `npm run verify` checks them.
  *
- * @param {string} root
- * @param {string} dist
- * @returns {Promise<boolean>} whether it succeeded; errors have already been printed
+ * @returns whether it succeeded; errors have already been printed
  */
-export async function compile(root, dist, { sourcemap = true } = {}) {
+export async function compile(root: string, dist: string, { sourcemap = true } = {}): Promise<boolean> {
   const esbuild = await import('esbuild')
   const files = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' }).filter(
     (file) => /(?<!\.d)\.ts$/.test(file) && !file.startsWith(join('console', 'ui')),
   )
-  /** @param {{ path: string }} file @returns {import('esbuild').OnLoadResult} */
-  const withJsImports = ({ path }) => ({
+  const withJsImports = ({ path }: { path: string }): OnLoadResult => ({
     contents: readFileSync(path, 'utf8').replaceAll(/((?:from |import[ (]\s*)'\.[^']*)\.ts'/g, "$1.js'"),
     loader: 'ts',
   })
@@ -52,12 +50,8 @@ export async function compile(root, dist, { sourcemap = true } = {}) {
   }
 }
 
-/**
- * Adds what the `balsa` command needs besides the compiler's output.
- *
- * @param {string} dist
- */
-export async function bundleProgram(dist) {
+/** Adds what the `balsa` command needs besides the compiler's output. */
+export async function bundleProgram(dist: string): Promise<void> {
   const inlined = [
     ...(await inlinePackages(dist, TRACING)),
     ...(await inlinePackages(dist, './cli/certs/x509.js')),
@@ -72,13 +66,8 @@ export async function bundleProgram(dist) {
   chmodSync(join(dist, 'cli', 'main.js'), 0o755)
 }
 
-/**
- * Inlines the packages that a module imports, and writes their licenses next to it.
- *
- * @param {string} dist
- * @param {string} file
- */
-async function inlinePackages(dist, file) {
+/** Inlines the packages that a module imports, and writes their licenses next to it. */
+async function inlinePackages(dist: string, file: string): Promise<string[]> {
   const licenseFile = file.replace(/\.js$/, '.LICENSE.txt')
   const { metafile } = await bundle(dist, {
     entryPoints: [file],
@@ -109,10 +98,9 @@ const require = process.getBuiltinModule('node:module').createRequire(import.met
 /**
  * Gives inlined packages the copy of grpc-js that the rest of a node uses.
  *
- * @param {string} file the bundle, relative to the build directory
- * @returns {import('esbuild').Plugin}
+ * @param file the bundle, relative to the build directory
  */
-function sharedGrpc(file) {
+function sharedGrpc(file: string): Plugin {
   const namespace = 'shared-grpc'
   const loader = posix.relative(posix.dirname(file), 'workarounds/load-package.js')
   const contents = `import { loadPackage } from '${loader}'\nmodule.exports = loadPackage('grpc')`
@@ -130,12 +118,8 @@ function sharedGrpc(file) {
   }
 }
 
-/**
- * Turns each module in `resources/packages` into a resource that needs only Node's built-in modules.
- *
- * @param {string} dist
- */
-async function bundlePackages(dist) {
+/** Turns each module in `resources/packages` into a resource that needs only Node's built-in modules. */
+async function bundlePackages(dist: string): Promise<string[]> {
   const directory = join(dist, 'resources', 'packages')
   const { metafile, outputFiles = [] } = await bundle(dist, {
     entryPoints: ['resources/packages/*.js'],
@@ -159,43 +143,32 @@ async function bundlePackages(dist) {
 /**
  * Collects the .proto files for gRPC reflection, by their import names.
  *
- * @param {string} dist the build directory, next to `protos`
+ * @param dist the build directory, next to `protos`
  */
-async function bundleProtos(dist) {
+async function bundleProtos(dist: string): Promise<void> {
   const directory = join(dist, '..', 'protos')
   const { protoPath } = await import('grpc-health-check')
-  /** @type {Record<string, string>} */
-  const texts = { 'grpc/health/v1/health.proto': readFileSync(protoPath, 'utf8') }
+  const texts: Record<string, string> = { 'grpc/health/v1/health.proto': readFileSync(protoPath, 'utf8') }
   for (const file of readdirSync(directory, { recursive: true, encoding: 'utf8' }).sort())
     if (file.endsWith('.proto'))
       texts[file.replaceAll('\\', '/')] = readFileSync(join(directory, file), 'utf8')
   writeResource(dist, 'protos.json', JSON.stringify(texts))
 }
 
-/**
- * Writes a file for src/resources/files.ts.
- *
- * @param {string} dist
- * @param {string} name
- * @param {string | Uint8Array} content
- */
-function writeResource(dist, name, content) {
+/** Writes a file for src/resources/files.ts. */
+function writeResource(dist: string, name: string, content: string | Uint8Array): void {
   writeFileSync(join(dist, 'resources', `${name}.gz`), gzipSync(content, { level: 9 }))
 }
 
-/**
- * Writes the licenses of inlined packages to a file, and returns the packages.
- *
- * @param {string} dist
- * @param {string} licenseFile
- * @param {string[]} packages
- */
-function writeLicenses(dist, licenseFile, packages) {
-  /** @type {Map<string, string[]>} */
-  const licenses = new Map()
+/** Writes the licenses of inlined packages to a file, and returns the packages. */
+function writeLicenses(dist: string, licenseFile: string, packages: string[]): string[] {
+  const licenses: Map<string, string[]> = new Map()
   for (const directory of packages) {
     const path = join(dist, '..', directory)
-    const { name, version, license } = JSON.parse(readFileSync(join(path, 'package.json'), 'utf8'))
+    const { name, version, license } = JSON.parse(readFileSync(join(path, 'package.json'), 'utf8')) as Record<
+      string,
+      string
+    >
     const own = readdirSync(path).find((it) => /^licen[sc]e/i.test(it))
     const text = own ? readFileSync(join(path, own), 'utf8') : `License: ${license}\n`
     licenses.set(text, [...(licenses.get(text) ?? []), `${name} ${version}`])
@@ -206,12 +179,8 @@ function writeLicenses(dist, licenseFile, packages) {
   return packages
 }
 
-/**
- * The directories of the packages in a bundle, relative to the clone.
- *
- * @param {import('esbuild').Metafile | undefined} metafile
- */
-function packagesIn(metafile) {
+/** The directories of the packages in a bundle, relative to the clone. */
+function packagesIn(metafile: Metafile | undefined): string[] {
   const inputs = Object.keys(metafile?.inputs ?? {})
   return [
     ...new Set(inputs.flatMap((path) => /(?:node_modules\/(?:@[^/]+\/)?[^/]+\/)+/.exec(path) ?? [])),
@@ -222,11 +191,9 @@ function packagesIn(metafile) {
  * Bundles the client library: as CommonJS for tools that still need it, such as Jest, or as an ES
  * module for `balsa-client`.
  *
- * @param {string} dist the build directory
- * @param {string} outdir
- * @param {'cjs' | 'esm'} format
+ * @param dist the build directory
  */
-export async function bundleClient(dist, outdir, format) {
+export async function bundleClient(dist: string, outdir: string, format: 'cjs' | 'esm'): Promise<void> {
   const extension = format === 'cjs' ? 'cjs' : 'js'
   // Compacted to keep `balsa-client` under 1 MB. The ES module, which most programs load, keeps its identifiers.
   const compact = { minifyWhitespace: true, minifyIdentifiers: format === 'cjs', lineLimit: 200 }
@@ -242,12 +209,8 @@ export async function bundleClient(dist, outdir, format) {
   })
 }
 
-/**
- * Bundles the library's adapter for grpc-js, which both formats share.
- *
- * @param {string} dist
- */
-export async function bundleGrpcJsStack(dist) {
+/** Bundles the library's adapter for grpc-js, which both formats share. */
+export async function bundleGrpcJsStack(dist: string): Promise<void> {
   const path = join(import.meta.dirname, 'peer-grpc.cjs')
   await bundle(dist, {
     entryPoints: ['client/network/grpc-js-stack.js'],
@@ -267,24 +230,16 @@ export async function bundleGrpcJsStack(dist) {
   })
 }
 
-/**
- * Leaves a module out of a bundle, which imports `path` instead.
- *
- * @param {RegExp} filter
- * @param {string} path
- * @returns {import('esbuild').Plugin}
- */
-function external(filter, path) {
+/** Leaves a module out of a bundle, which imports `path` instead. */
+function external(filter: RegExp, path: string): Plugin {
   return { name: path, setup: (build) => build.onResolve({ filter }, () => ({ path, external: true })) }
 }
 
 /**
  * Bundles both halves of `balsa/testing`. The nodes' worker thread starts 250 ms faster from a single file. The
  * test-side half becomes CommonJS for Jest, and shares the client library with `require('balsa')`.
- *
- * @param {string} dist
  */
-export async function bundleTesting(dist) {
+export async function bundleTesting(dist: string): Promise<void> {
   await bundle(dist, {
     entryPoints: ['testing/host.js'],
     outfile: 'testing/host.bundle.js',
@@ -301,11 +256,7 @@ export async function bundleTesting(dist) {
   })
 }
 
-/**
- * @param {string} dist
- * @param {import('esbuild').BuildOptions} options
- */
-async function bundle(dist, options) {
+async function bundle(dist: string, options: BuildOptions): Promise<BuildResult> {
   // Imported lazily, because packages may not be installed yet.
   const esbuild = await import('esbuild')
   const result = await esbuild.build({
@@ -328,9 +279,9 @@ async function bundle(dist, options) {
  * Bundles what `balsa put`, `get` and the other commands in store.ts need. It is CommonJS, because importing a built-in
  * module also loads the parts that `require` loads lazily.
  *
- * @param {string} dist the build directory
+ * @param dist the build directory
  */
-async function bundleStoreCommands(dist) {
+async function bundleStoreCommands(dist: string): Promise<void> {
   await bundle(dist, {
     entryPoints: ['cli/process.js'],
     outfile: 'cli/store-commands.cjs',
@@ -346,9 +297,9 @@ async function bundleStoreCommands(dist) {
 /**
  * Bundles `balsa serve`. The other commands and tracing stay in separate files.
  *
- * @param {string} dist the build directory
+ * @param dist the build directory
  */
-async function bundleServe(dist) {
+async function bundleServe(dist: string): Promise<void> {
   await bundle(dist, {
     entryPoints: ['cli/process.js'],
     outdir: 'serve',
@@ -364,13 +315,8 @@ async function bundleServe(dist) {
   })
 }
 
-/**
- * Leaves the lazily loaded commands out of a bundle.
- *
- * @param {string} [except]
- * @returns {import('esbuild').Plugin}
- */
-function withoutCommands(except) {
+/** Leaves the lazily loaded commands out of a bundle. */
+function withoutCommands(except?: string): Plugin {
   return {
     name: 'without-commands',
     setup: (build) =>
@@ -385,9 +331,9 @@ function withoutCommands(except) {
 /**
  * Bundles the console's front end: one script, one stylesheet, the page and its icon.
  *
- * @param {string} dist the build directory, next to `src`
+ * @param dist the build directory, next to `src`
  */
-async function bundleConsole(dist) {
+async function bundleConsole(dist: string): Promise<string[]> {
   const esbuild = await import('esbuild')
   const { metafile, outputFiles } = await esbuild.build({
     metafile: true,
@@ -406,21 +352,16 @@ async function bundleConsole(dist) {
   return packagesIn(metafile)
 }
 
-/**
- * Whether `bundleTypes` has run since the last build.
- * @param {string} root
- */
-export function hasTypes(root) {
+/** Whether `bundleTypes` has run since the last build. */
+export function hasTypes(root: string): boolean {
   return existsSync(join(root, 'dist', 'index.d.cts'))
 }
 
 /**
  * Bundles the client library's type declarations. Writes two copies, because TypeScript uses the file extension to tell
  * ES modules from CommonJS.
- *
- * @param {string} root
  */
-export async function bundleTypes(root) {
+export async function bundleTypes(root: string): Promise<boolean> {
   const { generateDtsBundle } = await import('dts-bundle-generator')
   const dist = join(root, 'dist')
   const entry = {

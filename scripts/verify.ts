@@ -28,16 +28,13 @@ const CRUISER = join(modules, 'dependency-cruiser', 'bin', 'dependency-cruiser.m
 /** The directories that have rules for imports. */
 const LAYERED = ['src', 'bench', 'campaigns']
 
-/** @typedef {[name: string, argsForNode: string[]]} Step */
+type Step = [name: string, argsForNode: string[]]
 
-/** @type {Step} */
-const IMPORTS = ['imports', [CRUISER, '--output-type=err-long', ...LAYERED]]
+const IMPORTS: Step = ['imports', [CRUISER, '--output-type=err-long', ...LAYERED]]
 
-/** @type {Step} */
-const MUTANTS = ['mutants', [...RUN_TYPESCRIPT, 'campaigns/mutants/compile.ts']]
+const MUTANTS: Step = ['mutants', [...RUN_TYPESCRIPT, 'campaigns/mutants/compile.ts']]
 
-/** @type {Step[]} */
-const TYPES = [
+const TYPES: Step[] = [
   ['types', [TSC, '-p', '.']],
   ['types of the console', [TSC, '-p', 'src/console/ui']],
 ]
@@ -65,18 +62,17 @@ let failed = 0
 await Promise.all(Array.from({ length: shouldFix ? 1 : 2 }, work))
 process.exitCode = failed > 0 ? 1 : 0
 
-/** @returns {Step[]} the slowest come first */
-function allSteps() {
+/** The slowest come first. */
+function allSteps(): Step[] {
   if (shouldFix) return [lint(['.']), format(['.'])]
   return [format(['.']), MUTANTS, IMPORTS, lint(['.']), ...TYPES]
 }
 
-/** @param {string[]} files relative to the root; some may have been deleted */
-function stepsFor(files) {
+/** @param files relative to the root; some may have been deleted */
+function stepsFor(files: string[]): Step[] {
   const present = files.map((file) => join(root, file)).filter((path) => existsSync(path))
   const code = files.filter(isCode)
-  /** @type {Step[]} */
-  const chosen = []
+  const chosen: Step[] = []
   if (present.some(isCode)) chosen.push(lint(present.filter(isCode)))
   if (present.length > 0) chosen.push(format(present))
   if (shouldFix) return chosen
@@ -86,20 +82,18 @@ function stepsFor(files) {
   return chosen
 }
 
-/** @type {(targets: string[]) => Step} */
-function lint(targets) {
+function lint(targets: string[]): Step {
   return ['lint', [OXLINT, ...(shouldFix ? ['--fix'] : []), '--no-error-on-unmatched-pattern', ...targets]]
 }
 
-/** @type {(targets: string[]) => Step} */
-function format(targets) {
+function format(targets: string[]): Step {
   return [
     'format',
     [PRETTIER, shouldFix ? '--write' : '--check', '--log-level=warn', '--ignore-unknown', ...targets],
   ]
 }
 
-async function work() {
+async function work(): Promise<void> {
   for (let step = steps.shift(); step !== undefined; step = steps.shift()) {
     const [name, args] = step
     const startedAt = performance.now()
@@ -110,13 +104,8 @@ async function work() {
   }
 }
 
-/**
- * Runs Node and buffers its output, so that concurrent steps do not interleave.
- *
- * @param {string[]} args
- * @returns {Promise<{ code: number | null, output: string }>}
- */
-function run(args) {
+/** Runs Node and buffers its output, so that concurrent steps do not interleave. */
+function run(args: string[]): Promise<{ code: number | null; output: string }> {
   return new Promise((resolve, reject) => {
     const child = spawn(process.execPath, args, {
       cwd: root,
@@ -125,7 +114,7 @@ function run(args) {
     })
     let output = ''
     for (const stream of [child.stdout, child.stderr])
-      stream.setEncoding('utf8').on('data', (/** @type {string} */ text) => void (output += text))
+      stream.setEncoding('utf8').on('data', (text: string) => void (output += text))
     child.once('error', reject)
     child.once('close', (code) => resolve({ code, output }))
   })
