@@ -68,6 +68,7 @@ export default {
     allow('^src/(backup|console|requests|server|standby|telemetry)/', '^src/resources/'),
     allow('^src/(backup|cli|requests|server|standby|storage|telemetry|tools)/', '^src/workarounds/'),
     allow('^src/resources/packages/grpc-adapters\\.ts$', '^src/rpc/grpc-js/'),
+    allow('^src/resources/packages/descriptors\\.ts$', '^src/server/descriptors\\.ts$'),
     // Packages and Node's own modules.
     { from: { pathNot: RAFT }, to: { path: 'node_modules/' } },
     { from: { pathNot: RAFT }, to: { dependencyTypes: ['core'] } },

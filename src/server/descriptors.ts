@@ -11,7 +11,6 @@ import descriptor, {
   type IFieldDescriptorProto,
   type IServiceDescriptorProto,
 } from 'protobufjs/ext/descriptor.js'
-import { readResource } from '../resources/files.ts'
 
 /** The .proto files of the client-facing services. Their imports are included too. */
 const FILES = [
@@ -51,10 +50,14 @@ export class FileDescriptors {
   /** Maps each fully qualified symbol to the name of its file. */
   readonly #symbols = new Map<string, string>()
 
-  /** Loads the files, each in a separate turn of the event loop. */
-  static async load(): Promise<FileDescriptors> {
+  /**
+   * Loads the files, each in a separate turn of the event loop.
+   *
+   * @param protos the resource `protos.json`
+   */
+  static async load(protos: Buffer): Promise<FileDescriptors> {
     const root = new protobuf.Root()
-    const texts = JSON.parse(readResource('protos.json').toString()) as Record<string, string>
+    const texts = JSON.parse(protos.toString()) as Record<string, string>
     texts[ERROR_DETAILS_FILE] = ERROR_DETAILS
     root.resolvePath = (_origin, target) => target
     root.fetch = (name, done) => void setImmediate(() => done(null!, texts[name]))

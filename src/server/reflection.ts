@@ -2,7 +2,9 @@ import type { ServerDuplexStream, ServiceDefinition, UntypedServiceImplementatio
 import { type Duplex, Transform } from 'node:stream'
 import { status } from '../rpc/status.ts'
 import { bytes, list, message, optional, string, uint } from '../wire/encoding/codec.ts'
-import { FileDescriptors } from './descriptors.ts'
+import { readResource } from '../resources/files.ts'
+import { loadPackage } from '../workarounds/load-package.ts'
+import type { FileDescriptors } from './descriptors.ts'
 import { internalStatus } from '../rpc/grpc-errors.ts'
 
 /** Exactly one of these fields is set. */
@@ -72,7 +74,7 @@ export function addReflection(server: Server): void {
     const responses = new Transform({
       objectMode: true,
       transform(request: ReceivedRequest, _encoding, done) {
-        files ??= FileDescriptors.load()
+        files ??= loadPackage('descriptors').FileDescriptors.load(readResource('protos.json'))
         files
           .then((descriptors) =>
             responseCodec.encode({ question: request.bytes, ...responseTo(request, descriptors) }),

@@ -2,6 +2,7 @@ import { compileFunction } from 'node:vm'
 import { readResource } from '../resources/files.ts'
 import type * as Age from '../resources/packages/age.ts'
 import type * as Aws from '../resources/packages/aws.ts'
+import type * as Descriptors from '../resources/packages/descriptors.ts'
 import type * as Grpc from '../resources/packages/grpc.ts'
 import type * as GrpcAdapters from '../resources/packages/grpc-adapters.ts'
 import type * as Jose from '../resources/packages/jose.ts'
@@ -12,6 +13,7 @@ import type * as ProxyAgent from '../resources/packages/proxy.ts'
 interface Packages {
   readonly age: typeof Age
   readonly aws: typeof Aws
+  readonly descriptors: typeof Descriptors
   readonly grpc: typeof Grpc
   readonly 'grpc-adapters': typeof GrpcAdapters
   readonly jose: typeof Jose

@@ -6,6 +6,7 @@ import { Headers } from '../../src/rpc/http2/headers.ts'
 import { HeaderDecoder } from '../../src/rpc/http2/hpack.ts'
 import { status } from '../../src/rpc/status.ts'
 import { type CallStatus, trailersOnly } from '../../src/rpc/trailers.ts'
+import { readResource } from '../../src/resources/files.ts'
 import { FileDescriptors } from '../../src/server/descriptors.ts'
 import { invalid, refusalFor } from '../../src/wire/errors/error-detail.ts'
 import { statusDetailsIn } from '../support/status-details.ts'
@@ -76,7 +77,7 @@ describe('the status of a failed call', () => {
   })
 
   it('has details that reflection describes, with their imports', async () => {
-    const descriptors = await FileDescriptors.load()
+    const descriptors = await FileDescriptors.load(readResource('protos.json'))
     for (const name of ['ErrorInfo', 'RetryInfo'])
       assert.equal(descriptors.fileContaining(`google.rpc.${name}`)?.length, 2)
   })
