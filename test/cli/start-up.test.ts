@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { cpSync, readdirSync, readFileSync } from 'node:fs'
+import { chownSync, cpSync, existsSync, readdirSync, readFileSync } from 'node:fs'
 import { isBuiltin } from 'node:module'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
@@ -8,6 +8,7 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { newProgram } from '../../src/cli/run.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
+import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { fakeWorld } from './support/fake-context.ts'
 import { transformSync } from 'esbuild'
@@ -72,7 +73,7 @@ describe('the bundle of `serve`', () => {
 })
 
 describe('startup of put and get', () => {
-  it('needs four build files and one package', async () => {
+  function installation(): string {
     const place = temporaryDirectory()
     const needed = [
       'dist/cli/main.js',
@@ -84,12 +85,24 @@ describe('startup of put and get', () => {
     ]
     for (const path of needed)
       cpSync(join(ROOT, path), join(place, path), { recursive: true, dereference: true })
+    return place
+  }
+
+  it('needs four build files and one package', async () => {
+    const place = installation()
     await using cluster = await LiveCluster.start(temporaryDirectory(), 1, 'start-up')
     const start = [join(place, 'dist/cli/main.js'), '--endpoints', cluster.addresses.join(), '--timeout=30s']
     const balsa = (...args: string[]) => promisify(execFile)(process.execPath, [...start, ...args])
     await balsa('--json', 'put', 'city', 'London')
     assert.equal((await balsa('get', 'city')).stdout, 'London\n')
     assert.notDeepEqual(readdirSync(join(place, 'dist/cli/code.cache')), [])
+  })
+
+  it("leaves nothing in another user's installation", needs('root'), async () => {
+    const place = installation()
+    chownSync(join(place, 'dist/cli'), 1000, 1000)
+    await promisify(execFile)(process.execPath, [join(place, 'dist/cli/main.js'), 'put', '--help'])
+    assert.equal(existsSync(join(place, 'dist/cli/code.cache')), false)
   })
 
   it('loads the other commands if an invalid option obscures the command name', async () => {
