@@ -9,6 +9,8 @@ import { queued } from '../api/support/locks-client.ts'
 import { base64, jsonPathOf, METHODS } from '../api/support/long-calls.ts'
 import { assertKeepsNoPools } from '../support/garbage.ts'
 import { type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
+import { Authority, writeFiles } from '../support/tls/authority.ts'
 
 const WATCH = '/balsa.v1.Kv/Watch'
 const ETCD_WATCH = '/etcdserverpb.Watch/Watch'
@@ -93,6 +95,15 @@ describe("a node keeps no views of Node's buffer pool for", () => {
     assertKeepsNoPools(() =>
       once(grpc('/etcdserverpb.KV/Range', { key: 'aa==' }, newSession()).resume(), 'close'),
     ))
+
+  it('a TLS connection, at either end', async () => {
+    const authority = await Authority.create()
+    const files = await writeFiles(temporaryDirectory(), 'node', await authority.issue('node'), authority.ca)
+    await using secure = await startLiveNode({ tlsCert: files.cert, tlsKey: files.key })
+    await using clients = new AsyncDisposableStack()
+    const options = { endpoints: [secure.clientAddress], tls: { ca: authority.ca } }
+    await assertKeepsNoPools(() => clients.use(new BalsaClient(options)).get('key'))
+  })
 
   it('an Exchange stream and its session', () =>
     assertKeepsNoPools(async (i) => {

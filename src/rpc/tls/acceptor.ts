@@ -4,6 +4,7 @@ import { createServer, type Server as TlsServer, type TLSSocket } from 'node:tls
 import { certificateOf, rejectionOf, type Certificate, type TlsRefusal } from './certificate.ts'
 import type { Credentials } from './credentials.ts'
 import { listenerCiphers } from './protocol.ts'
+import { forgetOfferedProtocols } from './offered-protocols.ts'
 
 /**
  * Maximum number of handshakes started per event loop turn. Each takes up to a millisecond of CPU time, and a leader
@@ -94,6 +95,7 @@ export class TlsAcceptor {
   }
 
   #secured(socket: TLSSocket): void {
+    forgetOfferedProtocols(socket)
     const key = socketKey(socket)
     const onAccepted = this.#callbacks.get(key)
     this.#callbacks.delete(key)

@@ -143,7 +143,7 @@ export class Credentials implements DialTls {
     // Node's getPeerX509Certificate() removes a server's certificate from the connection, so a second call would find
     // none.
     const { raw, subject } = (socket.getPeerCertificate() ?? {}) as Partial<PeerCertificate>
-    if (raw === undefined) return
+    if (raw === undefined || this.#loaded.lists.length === 0) return
     const certificate = new X509Certificate(raw)
     if (!this.#loaded.lists.some((list) => list.has(certificate))) return
     this.#deps.logger.info({ name: subject?.CN }, 'closed a connection: its certificate was revoked')

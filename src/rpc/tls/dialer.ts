@@ -4,6 +4,7 @@ import type { StreamStatus } from '../message-stream.ts'
 import { status } from '../status.ts'
 import { checkSharedIdentity, rejectionOf, type TlsRefusal } from './certificate.ts'
 import { isConnectionRefused } from '../../common/system-errors.ts'
+import { forgetOfferedProtocols } from './offered-protocols.ts'
 
 /** TLS for outgoing connections. */
 export interface DialTls {
@@ -52,6 +53,7 @@ export function startTls(socket: Socket, host: string, tls: DialTls, listener: H
   secured.once('error', failed)
   secured.once('secureConnect', () => {
     secured.off('error', failed)
+    forgetOfferedProtocols(secured)
     listener.secured(secured)
     opened?.(secured)
   })
