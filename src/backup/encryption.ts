@@ -48,12 +48,16 @@ export async function checkRecipients(
     const problem = await recipientProblem(text)
     if (problem !== undefined) throw new InvalidArgumentError(problem)
   }
-  const isMixed = new Set(recipients.map((key) => key.startsWith('age1pq1'))).size > 1
-  if (isMixed && recipients.join() !== current.join())
+  if (isMixed(recipients) && recipients.join() !== current.join())
     throw new InvalidArgumentError(
       'cannot encrypt to both post-quantum (age1pq1…) and classic keys, because a classic key would remove the post-quantum protection: use keys of one kind',
     )
   return recipients
+}
+
+/** Whether there are both post-quantum and classic keys. */
+export function isMixed(recipients: readonly string[]): boolean {
+  return new Set(recipients.map((key) => key.startsWith('age1pq1'))).size > 1
 }
 
 /** Explains why the text is not a usable public key. Undefined if it is one. */

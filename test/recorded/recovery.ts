@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url'
 import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { BalsaClient } from '../../src/index.ts'
 import { Level } from '../../src/kv/feature-level.ts'
+import { balsa } from '../cli/support/balsa.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { type Contents, contentsOf, Installation, ROOT, untilArchived, untilCopied } from './installation.ts'
@@ -222,10 +223,23 @@ export function describeMixedKeys(release: string): void {
       const node = await build.start(directoryOf(release, 'mixed-keys'), 'mixed')
       await untilArchived(node, (await node.client.put('round', 'upgraded')).revision)
 
-      const start = (...to: string[]) => node.balsa('archive', 'start', ARCHIVE, '--encrypt-to', to.join())
-      await start(...keys)
-      const another = await identityToRecipient(await generateX25519Identity())
-      await assert.rejects(start(...keys, another), /use keys of one kind/)
+      const start = (...to: string[]) =>
+        balsa(
+          'archive',
+          'start',
+          ARCHIVE,
+          '--encrypt-to',
+          to.join(),
+          '--endpoints',
+          `127.0.0.1:${node.port}`,
+          '--timeout',
+          '20s',
+        )
+      const repeated = await start(...keys)
+      assert.equal(repeated.exitCode, 0, repeated.errors)
+      assert.match(repeated.errors, /no post-quantum protection/)
+      const refused = await start(...keys, await identityToRecipient(await generateX25519Identity()))
+      assert.match(refused.errors, /use keys of one kind/)
       await untilArchived(node, (await node.client.put('round', 'repeated')).revision)
       const latest = await contentsOf(node)
       await node.stop()

@@ -5,7 +5,7 @@ import { UnavailableError } from '../../../common/errors.ts'
 import { formatDuration } from '../../../common/format.ts'
 import { archiveOf, isArchiveFailing } from '../../../health/progress.ts'
 import { describeArchive, summaryOf } from '../../../health/summaries.ts'
-import { ENCRYPTION_LEVEL } from '../../../backup/encryption.ts'
+import { ENCRYPTION_LEVEL, isMixed } from '../../../backup/encryption.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import {
@@ -23,7 +23,7 @@ import {
   withClient,
 } from '../../with-client.ts'
 import { addArchiveReadCommands } from './archive-read.ts'
-import { checkName } from '../../mistakes.ts'
+import { checkName, warn } from '../../mistakes.ts'
 import { levelHeldError } from '../../../client/network/refusals.ts'
 
 /**
@@ -84,6 +84,11 @@ function addStart(group: Command, invocation: Invocation): void {
         recipients,
         plaintext: !encryption,
       })
+      if (isMixed(archive.recipients ?? []))
+        await warn(
+          invocation.context,
+          'the archive has post-quantum and classic keys. Any one key opens it, so it has no post-quantum protection: use only age1pq1… keys',
+        )
       await printResult(call, { archive }, `Archiving to ${archive.location}.`, ...formatSettings(archive))
       return ExitCode.Ok
     })
