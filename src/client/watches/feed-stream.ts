@@ -1,6 +1,5 @@
 import type { Timer } from '../../common/clock.ts'
 import { type BalsaError, InvalidArgumentError, WrongClusterError } from '../../common/errors.ts'
-import { unpooled } from '../../common/unpooled.ts'
 import type { MessageStream, StreamStatus } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
 import { toError } from '../../wire/errors/error-detail.ts'
@@ -152,8 +151,7 @@ export class FeedStream implements SearchOwner {
     this.#recordActivity(feed)
     let response: WatchResponse
     try {
-      // The events are views of the message, and stay buffered until the caller consumes them.
-      response = watchResponse.decode(unpooled(bytes))
+      response = watchResponse.decode(bytes)
     } catch (error) {
       if (!(error instanceof WireError)) throw error
       return this.#lost(feed, 'down')

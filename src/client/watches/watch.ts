@@ -6,6 +6,7 @@ import {
   UnavailableError,
 } from '../../common/errors.ts'
 import { unpooled } from '../../common/unpooled.ts'
+import { SHARED_BYTES } from '../../wire/encoding/vector-writer.ts'
 import { type KeyRange, WHOLE_RANGE } from '../../wire/keys/range.ts'
 import type { ReadResult } from '../../wire/keys/reads.ts'
 import { type Bytes, checkOptions, checkRevision, checkSignal, checkTimeout } from '../calls/arguments.ts'
@@ -184,6 +185,15 @@ function unpooledRange({ from, to }: KeyRange): KeyRange {
   return { from: unpooled(from), to: to && unpooled(to) }
 }
 
+function unpooledEvent(event: WatchEvent): WatchEvent {
+  const { entry, previous } = event
+  return { ...event, entry: unpooledEntry(entry), previous: previous && unpooledEntry(previous) }
+}
+
+function unpooledEntry(entry: KeyEntry): KeyEntry {
+  return { ...entry, key: unpooled(entry.key), value: unpooled(entry.value) }
+}
+
 function feedKey({ range: { from, to }, previous, times, silenceMs }: FeedSpec): string {
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex')
   return `${hex(from)} ${to === undefined ? '' : hex(to)} ${previous} ${times} ${silenceMs}`
@@ -340,6 +350,7 @@ export class Watch implements AsyncIterable<WatchedChange> {
         } else if (this.#ended === undefined) {
           keepAlive?.begin()
           await new Promise<void>((resolve) => (this.#wake = resolve))
+          this.#wake = undefined
           keepAlive?.end()
         } else if (this.#ended.error === undefined) return
         else throw this.#ended.error
@@ -375,9 +386,12 @@ export class Watch implements AsyncIterable<WatchedChange> {
   /** @internal */
   changed(events: readonly WatchEvent[]): void {
     if (events[0]!.entry.modRevision < this.#subscription!.from) return
-    this.#buffer.push(events)
+    const bytes = bytesOf(events)
+    // Small events may be views of Node's buffer pool, which matters once they pile up behind a slow caller.
+    const needsCopy = this.#buffer.length > 0 && this.#wake === undefined && bytes < SHARED_BYTES
+    this.#buffer.push(needsCopy ? events.map(unpooledEvent) : events)
     this.#bufferedCount += events.length
-    this.#bufferedBytes += bytesOf(events)
+    this.#bufferedBytes += bytes
     this.#wake?.()
   }
 
