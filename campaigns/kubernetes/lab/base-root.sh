@@ -12,6 +12,7 @@ for dir in bin sbin lib lib64; do ln -s "usr/$dir" "$root/$dir"; done # merged /
 chmod 1777 "$root/tmp" "$root/var/tmp"
 
 # The packages are Debian 13's whatever this machine runs, so apt gets sources and lists of its own.
+# shellcheck disable=SC2016 # apt-get expands this field.
 mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Origin: Debian' 'Label: Debian' | sed -n 1p)
 mkdir -p "$work"/apt/{lists/partial,cache}
 echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] ${mirror:-http://deb.debian.org/debian} trixie main" \
