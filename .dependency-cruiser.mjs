@@ -98,6 +98,14 @@ export default {
       to: { path: '^campaigns/' },
     },
     {
+      name: 'old-levels-only-for-stored-data',
+      comment:
+        'No cluster runs below the oldest level. Only code that reads stored data may know the lower ones.',
+      severity: 'error',
+      from: { path: '^src/', pathNot: '^src/(kv|backup|storage)/' },
+      to: { path: '^src/kv/old-levels\\.ts$' },
+    },
+    {
       name: 'no-unreachable',
       comment: 'No entry point imports this file. Delete it, or move it to test.',
       severity: 'error',

@@ -5,7 +5,7 @@ import {
   type Destination,
   type RowChecker,
 } from '../storage/snapshot/builder.ts'
-import { decodeSnapshotMeta, type SnapshotRow } from '../storage/snapshot/chunk.ts'
+import { decodeSnapshotMeta } from '../storage/snapshot/chunk.ts'
 import {
   BackupEncoder,
   type BackupFileHead,
@@ -16,10 +16,9 @@ import {
 } from './format.ts'
 import { DamagedDataError } from '../common/errors.ts'
 import { isNewer } from '../kv/feature-level.ts'
-import { FORMAT_WITH_PACKS, decodeMeta, META_KEY, type Meta } from '../kv/layout.ts'
+import { FORMAT_WITH_PACKS } from '../kv/layout.ts'
 import { SnapshotError, type SnapshotMeta } from '../storage/snapshot/snapshot.ts'
-import type { StateChange } from '../kv/types.ts'
-import { OldStateHasher } from '../storage/migration/state-with-packs.ts'
+import { LegacyRowChecker } from '../storage/migration/backup-with-packs.ts'
 
 export interface WriteBackupOptions {
   readonly head: BackupHead
@@ -168,40 +167,4 @@ function metaOf(head: BackupFileHead, name: string, format?: number, acceptsNewe
   if (head.revision !== revision || head.index !== position.index || head.term !== position.term)
     throw damagedBackup(name, 'its header is inconsistent')
   return meta
-}
-
-/**
- * Checks the rows of a backup from a version of Balsa that stored each key's current value under the key itself, and
- * the history separately in packs. The rows are stored unchanged; `convertState` then converts them to the current
- * format.
- */
-export class LegacyRowChecker implements RowChecker {
-  readonly #encodedMeta: Uint8Array
-  readonly #meta: Meta
-  readonly #hasher = new OldStateHasher()
-
-  /** Throws DamagedDataError if the meta record is not in the legacy format. */
-  constructor(encodedMeta: Uint8Array) {
-    this.#encodedMeta = encodedMeta
-    this.#meta = decodeMeta(encodedMeta, FORMAT_WITH_PACKS)
-  }
-
-  get keys(): number {
-    return this.#hasher.keys
-  }
-
-  get sessions(): number {
-    return this.#hasher.sessions
-  }
-
-  add({ key, value }: SnapshotRow): readonly StateChange[] {
-    this.#hasher.add(key, value)
-    return [[key, value]]
-  }
-
-  finish(): readonly StateChange[] {
-    if (!this.#hasher.matches(this.#meta))
-      throw new SnapshotError('The keys and sessions do not match the expected hash')
-    return [[META_KEY, this.#encodedMeta]]
-  }
 }

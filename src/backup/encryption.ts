@@ -1,5 +1,4 @@
 import { InvalidArgumentError } from '../common/errors.ts'
-import { Level } from '../wire/feature-level.ts'
 import * as age from './age.ts'
 
 export type Content = Iterable<Uint8Array> | AsyncIterable<Uint8Array>
@@ -21,9 +20,6 @@ export interface Cipher {
    */
   decrypt(identities: readonly string[], content: Content, name: string): AsyncIterable<Uint8Array>
 }
-
-/** The feature level that an encrypted archive requires. Encrypted backups require none. */
-export const ENCRYPTION_LEVEL: number = Level.Encryption
 
 /** Every encrypted file repeats its key once per recipient. */
 const MAX_RECIPIENTS = 20

@@ -1,5 +1,5 @@
 import { CompactedError, DamagedDataError } from '../common/errors.ts'
-import { Level } from '../kv/feature-level.ts'
+import { OldLevel } from '../kv/old-levels.ts'
 import { decodeMeta, encodeMeta, META_KEY } from '../kv/layout.ts'
 import { KV_LIMITS, KV_TUNING } from '../kv/limits.ts'
 import { missingLeases } from '../kv/replay.ts'
@@ -85,7 +85,7 @@ function eventFilter({
     const { sequence, revision } = record
     const isEvent = !hasChanges(record) && hasEvent(record)
     // Events without a sequence number predate the feature level that introduced the numbering.
-    if (sequence === undefined) return !isEvent || (featureLevel < Level.Identity && count === 0)
+    if (sequence === undefined) return !isEvent || (featureLevel < OldLevel.Identity && count === 0)
     if (sequence > count + Number(isEvent)) {
       throw new DamagedDataError(
         `A change to users or leases is missing at or before revision ${revision}. ` +

@@ -23,12 +23,12 @@ import { type InheritedState, type InheritOptions, inheritState } from '../stora
 import { createLog } from '../storage/log/create-log.ts'
 import { LevelStateStore } from '../storage/state/level-state-store.ts'
 import { MARK_FILE } from '../storage/log/mark.ts'
-import { convertState, READ_OPTIONS, sortDatabaseName } from '../storage/migration/conversion.ts'
+import { convertInPlace, OLD_STATE } from '../storage/migration/backup-with-packs.ts'
+import { sortDatabaseName } from '../storage/migration/conversion.ts'
 import { NodeDisk, SEQUENTIAL_ACCESS, TEMP_SUFFIX } from '../storage/node-disk.ts'
 import { PeersFile, PEERS_FILE } from '../storage/peers-file.ts'
 import { countsAsData } from '../storage/private-directory.ts'
 import type { SnapshotMeta } from '../storage/snapshot/snapshot.ts'
-import { STATE_PREFIX } from '../storage/state/state-directories.ts'
 import { BACKUP_WITH_PACKS, type BackupFileHead } from './format.ts'
 import { readBackup, type BackupSummary } from './content.ts'
 import { type LaterChanges, replayChanges } from './replay.ts'
@@ -113,7 +113,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<RestoreRes
       assertValidFirstRevision(options.firstRevision, (changes ?? head).revision)
   }
   const summary = await runAndClose(store, () => readBackup(source, { name, destination, onHead }))
-  if (isLegacy) await convertInPlace(await NodeDisk.open(first.path), clock)
+  if (isLegacy) await convertInPlace(await NodeDisk.open(first.path), FIRST_STATE, clock)
   let { archiveAndStandby } = summary.meta
   if (changes !== undefined) {
     const state = await openState(first, clock, false)
@@ -213,21 +213,6 @@ async function finishNodes(
     const identity = newIdentity({ nodeId: id, clusterName, members }, draw())
     await writeIdentity(disks[i]!, { ...identity, restored: true })
   }
-}
-
-/** Holds the state from a legacy backup while it is converted to the current format. */
-const OLD_STATE = `${STATE_PREFIX}old`
-
-async function convertInPlace(disk: NodeDisk, clock: Clock): Promise<void> {
-  await disk.renameDatabase(FIRST_STATE, OLD_STATE)
-  const database = await disk.openDatabase(OLD_STATE, READ_OPTIONS)
-  try {
-    const from = { database, bytes: await disk.databaseBytes(OLD_STATE) }
-    await convertState({ disk, clock, from, to: FIRST_STATE })
-  } finally {
-    await database.close()
-  }
-  await disk.removeDatabase(OLD_STATE)
 }
 
 /** The files and databases that a restore creates in a node's directory. */

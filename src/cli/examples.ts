@@ -77,7 +77,6 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
   'auth disable': [''],
   'auth keys': [''],
   'auth withdraw-key': ['3f9c1a7e5b2d8046'],
-  'auth refuse-old-tokens': [''],
   user: ['', 'grant ada web'],
   'user add': ['ada - < password.txt'],
   'user password': ['ada - < password.txt'],

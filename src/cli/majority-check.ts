@@ -46,10 +46,7 @@ export function awaitsLookup({ nodes }: ClusterStatus): boolean {
   return !nodes.some(isRunning) && nodes.some(({ failure }) => diagnosisOf(failure) === 'LOOKUP_PENDING')
 }
 
-function problemOf({ leader, learners, nodes: members }: ClusterStatus): UnavailableError | undefined {
-  // Older nodes do not report who votes, but a leader steps down without a majority.
-  if (learners === undefined && members.some((node) => node.id === leader && isRunning(node)))
-    return undefined
+function problemOf({ learners, nodes: members }: ClusterStatus): UnavailableError | undefined {
   const nodes = members.filter(({ id }) => !learners?.includes(id))
   const noun = nodes.length < members.length ? 'voter' : 'node'
   const unreachable = nodes.filter((node) => !isRunning(node))

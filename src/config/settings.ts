@@ -136,7 +136,7 @@ export const SETTINGS = Object.freeze({
   maxFeatureLevel: count(
     0,
     1000,
-    'Hold the feature level here, so that an upgrade can be undone. 0: no limit.',
+    'Hold the feature level here (at least 18), so that an upgrade can be undone. 0: no limit.',
     0,
   ),
   clusterName: {

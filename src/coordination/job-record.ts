@@ -1,7 +1,7 @@
 // The keys of `runOnce`. Besides its lock, a job has two:
 //
 // - The record, `ID/done`, holds the fencing token of the run that succeeded, in decimal. It alone decides whether the
-//   job runs. Release 0.3.0 takes any value there for success, so nothing else is ever written to it.
+//   job runs. Nothing else is ever written to it.
 // - The details, `ID.balsa-job`, describe the latest attempt in JSON. They are not under `ID/`, because they exist
 //   before the job is done, and etcd's clients would wait for them as if they held the lock.
 

@@ -18,8 +18,8 @@ export type ReadinessCheck = 'node' | 'leader' | 'state' | 'replication'
 interface Rule {
   /**
    * - `conditions`: the node lists it in its status and in `balsa_condition`.
-   * - `health`: likewise, and it replaces `serving` as the node's `health`. Clients up to 0.3.0 classify that text by
-   *   its first words, so those must stay. They would take any new kind there for an alarm.
+   * - `health`: likewise, and it replaces `serving` as the node's `health`. A client takes a kind that it does not know
+   *   for an alarm.
    * - `cluster`: only the status of a cluster has it, because a node cannot observe it in itself.
    * - `readiness`: a normal step of starting or stopping, which only /readyz explains.
    */
@@ -28,7 +28,7 @@ interface Rule {
   readonly etcdAlarm?: EtcdAlarm
   /** Listed once among a cluster's problems, however many nodes report it. */
   readonly isClusterWide?: true
-  /** Clients derive it from another field of the status, which older nodes also report. */
+  /** Clients derive it from another field of the status. */
   readonly hasOwnField?: true
   readonly effect?: string
   /** Absent if the text says what to do. Commands are in backticks. */

@@ -38,7 +38,7 @@ function describeNotServing({ node, cause }: Finding<'connected'>): string {
     case 'notMember':
       return `${node} is not a member of the cluster: use another node`
     case 'statusRefused':
-      return 'does not report its status; it may be running an older version'
+      return 'does not report its status'
     case 'notRelayed':
       return `not reachable from here: add an address of ${node} to the endpoints`
     case 'statusPending':

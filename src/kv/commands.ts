@@ -1,5 +1,5 @@
 import type { Expiry } from '../wire/types.ts'
-import { Level } from './feature-level.ts'
+import { OldLevel } from './old-levels.ts'
 import { applyAccessChange } from './access/changes.ts'
 import { isOwnPassword, permissionsForWrite, ANY_USER, isOwnToken } from './access/permissions.ts'
 import { AccessControl } from './access/access-control.ts'
@@ -44,7 +44,7 @@ export class Commands {
     const denied = this.refusalOf(command) ?? standbyRefusal(this.archiveAndStandby, command.operation)
     if (denied !== undefined) return denied
     if (command.session === 0) return this.#run(command, context, undefined)
-    const isPromised = command.fast === true && context.featureLevel >= Level.FastWrites
+    const isPromised = command.fast === true && context.featureLevel >= OldLevel.FastWrites
     const check = this.#sessions.checkSequence(command, context.clusterTimeMs, isPromised)
     if (check.outcome === 'refuse') return check.refusal
     if (check.outcome === 'duplicate') {
@@ -203,7 +203,7 @@ export class Commands {
   ): Outcome | ErrorDetail | LongWork<Outcome | ErrorDetail> {
     if (operation.type === 'rights') {
       const next =
-        context.featureLevel >= Level.SignedTokens && TOKEN_ACTIONS.has(operation.action)
+        context.featureLevel >= OldLevel.SignedTokens && TOKEN_ACTIONS.has(operation.action)
           ? applyTokenChange(this.accessControl, operation, (id) => this.#writes.hasLease(id))
           : applyAccessChange(this.accessControl, operation, context.featureLevel)
       if (!(next instanceof AccessControl)) return next
@@ -221,5 +221,5 @@ export class Commands {
 }
 
 function checksumToKeep(operation: Operation, { featureLevel }: ApplyContext): number | undefined {
-  return featureLevel >= Level.WriteChecksums ? operationChecksum(operation) : undefined
+  return featureLevel >= OldLevel.WriteChecksums ? operationChecksum(operation) : undefined
 }

@@ -2,7 +2,7 @@ import { bytes, list, message, optional, uint } from '../wire/encoding/codec.ts'
 import { leaseId } from '../wire/keys/leases.ts'
 import type { EventRange, ArchiveAndStandby } from '../wire/recovery/archive-and-standby.ts'
 import { noItemLimit, hasEvent, type RecordedLease, recordedLease } from '../wire/recovery/revision-record.ts'
-import { Level } from './feature-level.ts'
+import { OldLevel } from './old-levels.ts'
 import {
   checkSeal,
   damaged,
@@ -94,7 +94,7 @@ export class EventLog implements LoggedEvents {
     if (isArchiving !== (leases.touched !== undefined)) this.#setArchiving(isArchiving)
     if (!isArchiving) return
     this.latest = this.#collect(index)
-    if (this.latest !== undefined && featureLevel >= Level.Identity) this.#append(this.latest)
+    if (this.latest !== undefined && featureLevel >= OldLevel.Identity) this.#append(this.latest)
   }
 
   /** Called when feature level `Identity` takes effect. */

@@ -1,5 +1,6 @@
 import { RESERVE_SHARES, type ReserveUse } from '../wire/commands/grant-lease.ts'
 import { Level } from './feature-level.ts'
+import { OldLevel } from './old-levels.ts'
 import { prefixBytes, Prefix, damaged, readRecord, sealedRecord } from './layout.ts'
 import type { KvLimits } from './limits.ts'
 import { SetHash, ElementKind } from './set-hash.ts'
@@ -158,7 +159,7 @@ export class Leases {
     const { maxLeases, reservedLeases } = this.#limits
     const prefersReserve = use !== undefined && this.size - this.#reservedCount >= maxLeases
     if (prefersReserve && this.#hasReserveFor('job', featureLevel)) return 'reserve'
-    const full = this.#limitRefusal(1, maxLeases + (featureLevel >= Level.Identity ? reservedLeases : 0))
+    const full = this.#limitRefusal(1, maxLeases + (featureLevel >= OldLevel.Identity ? reservedLeases : 0))
     if (full === undefined) return 'ordinary'
     return use !== undefined && this.#hasReserveFor(use, featureLevel) ? 'reserve' : full
   }
@@ -178,7 +179,7 @@ export class Leases {
     const { maxLeases } = this.#limits
     const expiring = puts.filter(({ ttlMs }) => ttlMs)
     const full = this.#limitRefusal(expiring.length, maxLeases)
-    if (full === undefined || featureLevel < Level.Identity) return full
+    if (full === undefined || featureLevel < OldLevel.Identity) return full
     const reused = new Set(puts.map(({ lease }) => lease))
     const freesLease = ({ key }: LeasePut): boolean => {
       const leased = this.#keys.get(find(key))
@@ -402,7 +403,7 @@ export class Lease implements HeldLease {
   readonly grantedBy: number
   /** True if it was granted with a key, and is removed once it has no keys left. */
   readonly isOwn: boolean
-  /** Affects no entry and is not hashed, because nodes of older releases drop it. */
+  /** Affects no entry and is not hashed, because older releases did not store it. */
   readonly owner: LeaseOwner | undefined
   /** True if it came from the reserve of locks and jobs. */
   readonly isReserved: boolean

@@ -30,7 +30,7 @@ export function combinedHash(parts: PartHashes, position: StorePosition): string
     compactedRevision,
     featureLevel,
   )
-  // Older nodes do not know about lineages, and their hashes match as long as there is none.
+  // Without a lineage, the hash is the one that releases without lineages have stored.
   if (lineage.checksum !== 0) store.add(ElementKind.Lineage, lineage.checksum, 0, 0, 0, 0)
   const archiveAndStandby = archiveAndStandbyState.encode(position.archiveAndStandby)
   if (archiveAndStandby.length > 0)

@@ -522,12 +522,7 @@ class ClientConnection implements AcceptedConnection {
   ): StreamListener | undefined {
     const handler = this.#streams.get(path)
     if (handler === undefined) {
-      const details = `Unknown method ${path}`
-      return this.#refuse(stream, headers, {
-        code: status.UNIMPLEMENTED,
-        details,
-        diagnosis: 'METHOD_UNKNOWN',
-      })
+      return this.#refuse(stream, headers, { code: status.UNIMPLEMENTED, details: `Unknown method ${path}` })
     }
     const { remoteAddress, remotePort } = this.#incoming.socket
     // A node forwards streams for many clients. One that stops reading must not count against the others.

@@ -50,9 +50,9 @@ export interface Environment
   readonly instruments?: Instruments
 }
 
-/** Where a simulation observes a node, or makes it act like an older release. */
+/** Where a simulation observes or controls a node. */
 export interface Instruments {
-  readonly transportOptions?: { readonly features?: readonly string[]; readonly random?: () => number }
+  readonly transportOptions?: { readonly random?: () => number }
   readonly wrapTransport?: (transport: StreamTransport) => Transport
   readonly budget?: ResponseBudget | undefined
   readonly Callers?: typeof Callers

@@ -19,8 +19,7 @@ import { spanOf, type TimeSpan } from '../wire/keys/times.ts'
 import { growingPages } from '../client/keys/page-growth.ts'
 
 /**
- * Another Balsa cluster, read through the ordinary client. It may therefore run an older release, and read permission
- * on the prefix is enough.
+ * Another Balsa cluster, read through the ordinary client. Read permission on the prefix is therefore enough.
  */
 export class BalsaSource implements Source {
   readonly quotas: Source['quotas']
@@ -56,7 +55,7 @@ export class BalsaSource implements Source {
   async head(): Promise<Head> {
     const scan = this.#client.keys(this.#range, { limit: 1 })
     await scan[Symbol.asyncIterator]().next()
-    // Older releases started at revision 0.
+    // An empty store is still at revision 0 if an early release created it.
     return { ...clusterOf(this.#client), revision: scan.revision ?? 1 }
   }
 

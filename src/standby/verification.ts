@@ -27,8 +27,7 @@ export function sourceIdsOf({ sourceId, sourceIdentity, sourceAncestors = [] }: 
 }
 
 /**
- * Throws InvalidArgumentError if a source is the standby itself, through either API, or if older clients could not
- * tell the two apart.
+ * Throws InvalidArgumentError if a source is the standby itself, through either API, or has the same cluster id.
  */
 export function assertNotSelf({ clusterId }: Head, own: Uint8Array): void {
   const isSelf =

@@ -6,7 +6,6 @@ import { type MessagePort, parentPort, workerData } from 'node:worker_threads'
 import { destination, pino } from 'pino'
 import { resolveConfig } from '../config/config.ts'
 import { ConfigurationError } from '../common/errors.ts'
-import { NEWEST_LEVEL } from '../kv/feature-level.ts'
 import { type RunningNode, startNode } from '../server/node.ts'
 import { StablePort } from './stable-port.ts'
 
@@ -20,7 +19,6 @@ export interface HostOptions {
 /** The thread's first message, sent before any node is running. */
 export interface HostInfo {
   readonly endpoints: string[]
-  readonly featureLevel: number
 }
 
 export interface Command {
@@ -88,9 +86,7 @@ async function serve(parent: MessagePort, { ids, directory, settings }: HostOpti
       .then((failure) => reply.postMessage(failure))
   })
   const endpoints = Array.from(members.values(), ({ clients }) => clients.address)
-  // An invalid level is reported when a node starts.
-  const featureLevel = Math.min(NEWEST_LEVEL, Number(settings['maxFeatureLevel']) || Infinity)
-  parent.postMessage({ endpoints, featureLevel } satisfies HostInfo)
+  parent.postMessage({ endpoints } satisfies HostInfo)
 }
 
 async function kill(member: Member): Promise<void> {

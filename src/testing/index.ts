@@ -89,15 +89,13 @@ class Cluster implements TestCluster {
   readonly endpoints: string[]
   readonly nodes: readonly TestNode[]
   readonly #host: HostThread
-  readonly #featureLevel: number
   readonly #running: Set<string>
   readonly #clients: BalsaClient[] = []
   readonly #observer: BalsaClient
   #stopped: Promise<void> | undefined
 
-  constructor(host: HostThread, ids: readonly string[], { endpoints, featureLevel }: HostInfo) {
+  constructor(host: HostThread, ids: readonly string[], { endpoints }: HostInfo) {
     this.#host = host
-    this.#featureLevel = featureLevel
     this.#running = new Set(ids)
     this.endpoints = [...endpoints]
     this.nodes = ids.map((id, i) => ({
@@ -167,11 +165,7 @@ class Cluster implements TestCluster {
 
   #agreedLeader(statuses: readonly NodeStatus[]): TestNode | undefined {
     const leader = statuses.find(({ role }) => role === 'leader')
-    const ready = statuses.filter(
-      // A new cluster enables its features shortly after its first election.
-      ({ health, term, featureLevel }) =>
-        health === 'serving' && term === leader?.term && featureLevel === this.#featureLevel,
-    )
+    const ready = statuses.filter(({ health, term }) => health === 'serving' && term === leader?.term)
     return ready.length === this.#running.size ? this.nodes.find(({ id }) => id === leader?.id) : undefined
   }
 

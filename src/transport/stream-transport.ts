@@ -6,7 +6,7 @@ import type { IncomingStream, MessageListener, MessageStream, StreamHandler } fr
 import { status } from '../rpc/status.ts'
 import { connectMethod, pingMethod, snapshotMethod } from '../wire/services.ts'
 import type { PeerDial } from './dialing.ts'
-import { FEATURES, PEER_PROTOCOL, type LocalIdentity, type ProtocolRange } from './hello.ts'
+import { PEER_PROTOCOL, type LocalIdentity, type ProtocolRange } from './hello.ts'
 import { shouldDial, type PeerStream, PeerStreams, type TransportLogger } from './peer-streams.ts'
 import { probe } from './probe.ts'
 import { SnapshotStreams } from './snapshots.ts'
@@ -38,8 +38,6 @@ export interface TransportOptions {
   readonly settings?: ReadonlyMap<NodeId, string>
   /** Default: the versions that this build supports. */
   readonly protocol?: ProtocolRange
-  /** The features that this node advertises. Default: all that this build supports. */
-  readonly features?: readonly string[]
   /** A stream with more unsent bytes than this is closed. Default: no limit. */
   readonly maxUnsentBytes?: number
   /** The memory for the unacknowledged chunks of one snapshot. Default: what the receiver accepts. */
@@ -83,7 +81,6 @@ export class StreamTransport implements Transport {
       clusterId: options.clusterId,
       clusterName: options.clusterName,
       protocol: options.protocol ?? PEER_PROTOCOL,
-      features: options.features ?? FEATURES,
     })
   }
 

@@ -27,10 +27,7 @@ export interface Greeting
 }
 
 /** Another node, as described by its Hello. */
-export interface Peer extends PeerIdentity, Greeting {
-  /** The protocol extensions that it supports. */
-  readonly features: readonly string[]
-}
+export interface Peer extends PeerIdentity, Greeting {}
 
 /** A node of another cluster. */
 export interface ForeignNode extends Pick<PeerIdentity, 'id' | 'clientAddress'> {

@@ -18,7 +18,7 @@ export interface ClusterRef {
   /** Derived from its name and initial members, so it may not be unique. */
   readonly clusterId: Uint8Array
   /**
-   * Random, and agreed on through the log. Missing below the feature level `Identity`, and on a node that does not
+   * Random, and agreed on through the log. Missing in old backups, and on a node that does not
    * have that entry yet.
    */
   readonly identity?: Uint8Array | undefined
@@ -57,7 +57,7 @@ export type SessionChange = (
   { readonly type: 'open'; readonly ttlMs: number } | { readonly type: 'close'; readonly session: number }
 ) &
   Pick<Command, 'user'> & {
-    /** The leader's own change, which needs no user. Needs the feature level `IdleSessions`. */
+    /** The leader's own change, which needs no user. */
     readonly byLeader?: boolean | undefined
   }
 
@@ -66,6 +66,6 @@ export interface Expiry {
   /** The leader's last applied entry when it made the decision. Leases granted later are not affected. */
   readonly decidedAt: number
   readonly leases: readonly bigint[]
-  /** Long leases whose TTL counts from the cluster time `atMs`. Needs the feature level `Identity`. */
+  /** Long leases whose TTL counts from the cluster time `atMs`. */
   readonly renewed?: { readonly leases: readonly bigint[]; readonly atMs: number } | undefined
 }

@@ -154,7 +154,7 @@ describe('the console layout', needs(BROWSER), () => {
 
 async function requireLogin(client: BalsaClient): Promise<void> {
   await until('all features', async () => (await client.status()).nodes[0]?.featureLevel === NEWEST_LEVEL)
-  await client.changeRights({ action: 'addUser', user: 'root', password: 'a long secret' })
-  await client.changeRights({ action: 'grantRole', user: 'root', role: 'root' })
-  await client.changeRights({ action: 'enable' })
+  await client.changeAccessControl({ action: 'addUser', user: 'root', password: 'a long secret' })
+  await client.changeAccessControl({ action: 'grantRole', user: 'root', role: 'root' })
+  await client.changeAccessControl({ action: 'enable' })
 }

@@ -49,9 +49,9 @@ describe('commands with unusual input', () => {
     terminal.stdout.isTTY = true
     assert.equal((await runIn(terminal, 'ls', 'b')).text, '0x62e8\n0x62e9\n')
 
-    await client.changeRights({ action: 'addRole', role: 'r' })
+    await client.changeAccessControl({ action: 'addRole', role: 'r' })
     for (const range of [{ key: Buffer.of(0xe8) }, { from: 'a', to: 'b\0' }])
-      await client.changeRights({ action: 'grantPermission', role: 'r', range, read: true })
+      await client.changeAccessControl({ action: 'grantPermission', role: 'r', range, read: true })
     const { text } = await run('role', '--json')
     assert.match(text, /"0xe8"/)
     assert.match(text, /"from a to b/)

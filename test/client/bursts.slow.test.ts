@@ -15,7 +15,7 @@ function burst({ prepare, call }: Scenario, count: number, requestsPerSecond: nu
   const clients = Array.from({ length: count }, (_, i) => root.namespace(`${UNTRACKED_PREFIX}${i}/`))
   if (prepare) calm.waitFor(Promise.all(clients.map(prepare)))
   const rateLimit = { subject: '*', requestsPerSecond, bytesPerSecond: 0, mode: 'enforce' } as const
-  calm.world.changeRights(toAccessChange({ action: 'setRateLimit', rateLimit }))
+  calm.world.changeAccessControl(toAccessChange({ action: 'setRateLimit', rateLimit }))
   calm.advance(500)
   const outcomes = clients.map((client) => new Outcome(call(client)))
   // No call needs as many as 15 requests.

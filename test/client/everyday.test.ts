@@ -116,11 +116,11 @@ describe('a client of a live node', () => {
     })
 
     it('refuses to grant permissions, which would apply to keys outside it', async () => {
-      await client.changeRights({ action: 'addRole', role: 'team' })
+      await client.changeAccessControl({ action: 'addRole', role: 'team' })
       const change = { action: 'grantPermission', role: 'team', range: { prefix: '' }, read: true } as const
-      await assert.rejects(client.namespace('team/').changeRights(change), /apply to full keys/)
+      await assert.rejects(client.namespace('team/').changeAccessControl(change), /apply to full keys/)
       assert.deepEqual(
-        (await client.rights()).roles.flatMap(({ permissions }) => permissions),
+        (await client.accessControl()).roles.flatMap(({ permissions }) => permissions),
         [],
       )
     })

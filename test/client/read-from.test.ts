@@ -56,7 +56,8 @@ describe('readFrom', () => {
   it('sends queries about leases and users, and the search for the leader, to the leader', async () => {
     const { client, clock, read, n1 } = await connected('any')
     await read(0)
-    for (let i = 0; i < 4; i++) new Outcome(Promise.all([client.leases(), client.rights(), client.connect()]))
+    for (let i = 0; i < 4; i++)
+      new Outcome(Promise.all([client.leases(), client.accessControl(), client.connect()]))
     await clock.advance(20)
     assert.equal(n1.requests.length, 12)
   })

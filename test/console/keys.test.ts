@@ -217,19 +217,19 @@ describe("the console's key methods, on a follower", () => {
 
   it('shows a user only what they may read', async () => {
     const { client } = cluster
-    await client.changeRights({ action: 'addUser', user: 'root', password: 'secret' })
-    await client.changeRights({ action: 'addUser', user: 'ada', password: 'secret' })
-    await client.changeRights({ action: 'addRole', role: 'some' })
+    await client.changeAccessControl({ action: 'addUser', user: 'root', password: 'secret' })
+    await client.changeAccessControl({ action: 'addUser', user: 'ada', password: 'secret' })
+    await client.changeAccessControl({ action: 'addRole', role: 'some' })
     for (const prefix of ['app/a/', 'app/c/'])
-      await client.changeRights({
+      await client.changeAccessControl({
         action: 'grantPermission',
         role: 'some',
         range: { prefix },
         read: true,
         write: false,
       })
-    await client.changeRights({ action: 'grantRole', user: 'ada', role: 'some' })
-    await client.changeRights({ action: 'enable' })
+    await client.changeAccessControl({ action: 'grantRole', user: 'ada', role: 'some' })
+    await client.changeAccessControl({ action: 'enable' })
     await until('access control', async () => (await call('session', {})).access !== 'open')
     const { token } = await call('login', { user: 'ada', password: 'secret' })
 

@@ -120,9 +120,9 @@ describe('the console, with access control on,', () => {
     node = await startLiveNode()
     await allFeatures([node])
     await using client = new BalsaClient({ endpoints: [node.clientAddress] })
-    await client.changeRights({ action: 'addUser', ...root })
-    await client.changeRights({ action: 'grantRole', user: 'root', role: 'root' })
-    await client.changeRights({ action: 'enable' })
+    await client.changeAccessControl({ action: 'addUser', ...root })
+    await client.changeAccessControl({ action: 'grantRole', user: 'root', role: 'root' })
+    await client.changeAccessControl({ action: 'enable' })
   })
   after(() => node.stop())
 

@@ -156,7 +156,7 @@ export async function contentsOf(node: Pick<Node, 'client' | 'operator'>) {
     keys.push([keyText, entry.text(), createRevision, modRevision, version, lease ?? ''])
   }
   const leases = (await client.leases()).map(({ id, ttlMs }) => `${id} ${ttlMs}`).sort()
-  const { enabled, users, roles, issuers = [] } = await client.rights()
+  const { enabled, users, roles, issuers = [] } = await client.accessControl()
   const text = (bytes: Uint8Array | undefined) => Buffer.from(bytes ?? []).toString()
   return {
     keys,

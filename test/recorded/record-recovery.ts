@@ -60,10 +60,15 @@ function packBucket({ objects }: Installation): string {
 
 /** Changes keys, counters, jobs, leases, users, roles and issuers. Returns the last revision. */
 async function change({ client }: Node, round: string): Promise<number> {
-  await client.changeRights({ action: 'addRole', role: round })
-  await client.changeRights({ action: 'grantPermission', role: round, range: { prefix: round }, read: true })
-  await client.changeRights({ action: 'addUser', user: round, password: round })
-  await client.changeRights({ action: 'grantRole', user: round, role: round })
+  await client.changeAccessControl({ action: 'addRole', role: round })
+  await client.changeAccessControl({
+    action: 'grantPermission',
+    role: round,
+    range: { prefix: round },
+    read: true,
+  })
+  await client.changeAccessControl({ action: 'addUser', user: round, password: round })
+  await client.changeAccessControl({ action: 'grantRole', user: round, role: round })
   const jwks = JSON.stringify({ keys: [generateKeyPairSync('ed25519').publicKey.export({ format: 'jwk' })] })
   const url = `https://${round}.invalid`
   await client.changeAccessControl({ action: 'setIssuer', issuer: round, url, audience: 'balsa', jwks })
@@ -104,19 +109,19 @@ async function recordArchive(): Promise<void> {
   await addLeasedKey(open, 'base/leased')
   await startArchive(open)
   await addLeasedKey(open, 'segment/leased')
-  await open.client.changeRights({ action: 'addUser', ...ROOT })
-  await open.client.changeRights({ action: 'enable' })
+  await open.client.changeAccessControl({ action: 'addUser', ...ROOT })
+  await open.client.changeAccessControl({ action: 'enable' })
   await open.stop()
 
   const node = await release.start(data, 'archived', ROOT)
-  await node.client.changeRights({ action: 'deleteUser', user: 'base' })
+  await node.client.changeAccessControl({ action: 'deleteUser', user: 'base' })
   await limit(node, 'segment')
   await untilArchived(node, await change(node, 'segment'))
   await node.balsa('backup', backup)
   expected.archived = await contentsOf(node)
 
   release.isBucketDown = true
-  await node.client.changeRights({ action: 'deleteUser', user: 'segment' })
+  await node.client.changeAccessControl({ action: 'deleteUser', user: 'segment' })
   await node.client.revokeLease((await node.client.get('base/leased'))!.lease!)
   await node.balsa('quota', 'rm', 'base/')
   await limit(node, 'pending')

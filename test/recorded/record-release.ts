@@ -152,7 +152,7 @@ async function fillMore(client: Balsa.BalsaClient): Promise<void> {
   await client.put('leased', 'for a day', { leaseId: await grantLease(await leaderOf(client)) })
   await client.changeMembers([{ action: 'learner', id: 'n4', peerAddress: '127.0.0.1:1' }])
   await client.changeMembers([{ action: 'remove', id: 'n4' }])
-  await client.changeRights({ action: 'addRole', role: 'reader' })
+  await client.changeAccessControl({ action: 'addRole', role: 'reader' })
 }
 
 function recordedEntry(entry: Balsa.Entry | undefined): RecordedEntry {

@@ -107,7 +107,7 @@ export function describeRecovery(release: string): void {
       const { client } = node
       assert.deepEqual(await contentsOf(node), expected.pending)
       await client.put('round', 'upgraded')
-      await client.changeRights({ action: 'deleteUser', user: 'pending' })
+      await client.changeAccessControl({ action: 'deleteUser', user: 'pending' })
       const { revision } = await client.put('upgraded/ttl', 'for a day', { ttlMs: 86_400_000 })
       await untilArchived(node, revision)
       const latest = await contentsOf(node)

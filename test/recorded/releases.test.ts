@@ -44,7 +44,7 @@ async function compare(client: BalsaClient, answers: Answers, upTo = answers.rev
 async function compareMore(client: BalsaClient): Promise<void> {
   assert.match(`${(await client.get('leased'))?.lease}`, /^[1-9]/)
   assert.deepEqual(
-    (await client.rights()).roles.map(({ name }) => name),
+    (await client.accessControl()).roles.map(({ name }) => name),
     ['reader'],
   )
   assert.deepEqual(

@@ -72,9 +72,9 @@ describe('balsa follow etcd://', () => {
     await Promise.all([allFeatures([source]), allFeatures([standby])])
     const login = { user: 'root', password: 'sesame' }
     await using anybody = new BalsaClient({ endpoints: [source.clientAddress] })
-    await anybody.changeRights({ action: 'addUser', ...login })
-    await anybody.changeRights({ action: 'grantRole', user: 'root', role: 'root' })
-    await anybody.changeRights({ action: 'enable' })
+    await anybody.changeAccessControl({ action: 'addUser', ...login })
+    await anybody.changeAccessControl({ action: 'grantRole', user: 'root', role: 'root' })
+    await anybody.changeAccessControl({ action: 'enable' })
     await using there = new BalsaClient({ endpoints: [source.clientAddress], login })
     await using here = new BalsaClient({ endpoints: [standby.clientAddress] })
     const follow = (address = source.clientAddress) =>

@@ -214,7 +214,7 @@ describe('the archive of a standby', { concurrency: true }, () => {
         assert.match(await restore(at), /^0/)
       })
       assert.ok((await again.client.put('token', '')).revision > revision)
-      const [{ roles }, leases] = [await again.client.rights(), await again.client.leases()]
+      const [{ roles }, leases] = [await again.client.accessControl(), await again.client.leases()]
       return [...roles.map(({ name }) => name), ...leases.map(({ ttlMs }) => ttlMs)]
     }
     assert.deepEqual(await stateAt(2), [])

@@ -13,14 +13,20 @@ export async function logInAsRootAndReader(
   client: BalsaClient,
   address: string,
 ): Promise<{ root: string; reader: string }> {
-  await client.changeRights({ action: 'addRole', role: 'open' })
+  await client.changeAccessControl({ action: 'addRole', role: 'open' })
   const range = { prefix: 'open/' }
-  await client.changeRights({ action: 'grantPermission', role: 'open', range, read: true, write: false })
+  await client.changeAccessControl({
+    action: 'grantPermission',
+    role: 'open',
+    range,
+    read: true,
+    write: false,
+  })
   for (const [user, role] of Object.entries({ root: 'root', reader: 'open' })) {
-    await client.changeRights({ action: 'addUser', user, password: PASSWORD })
-    await client.changeRights({ action: 'grantRole', user, role })
+    await client.changeAccessControl({ action: 'addUser', user, password: PASSWORD })
+    await client.changeAccessControl({ action: 'grantRole', user, role })
   }
-  await client.changeRights({ action: 'enable' })
+  await client.changeAccessControl({ action: 'enable' })
   await until('access control', async () => (await callConsole(address, 'session', {})).access !== 'open')
   const logIn = async (user: string) =>
     (await callConsole(address, 'login', { user, password: PASSWORD })).token

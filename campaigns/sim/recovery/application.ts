@@ -97,7 +97,7 @@ export class Application {
     const isStandby = !this.#hasWritten && this.home !== this.#world.primary
     if (this.home !== this.#world.primary && rng.chance(0.6)) return undefined
     const kind = rng.below(isStandby ? 5 : 24)
-    if (kind < 4) return client.changeRights(this.#accessControlChange())
+    if (kind < 4) return client.changeAccessControl(this.#accessControlChange())
     if (kind < 5) return rng.chance(0.3) && client.compact((await client.read([PREFIX])).revision)
     if (kind < 10) return this.#put()
     if (kind < 15) return this.#put({ ttlMs: this.#ttlMs() })

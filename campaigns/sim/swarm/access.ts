@@ -142,7 +142,7 @@ export class SimulatedAccess {
   }
 
   #propose(change: Change): void {
-    this.#world.changeRights({
+    this.#world.changeAccessControl({
       user: '',
       role: '',
       password: NO_BYTES,

@@ -74,7 +74,7 @@ export class SimulatedQuotas {
   fill(prefix: string, milliseconds: number): void {
     const quota: Quota = { prefix: Buffer.from(prefix), maxKeys: 1, maxBytes: 1, mode: 'enforce' }
     this.#world.countTurn('quotas filled')
-    this.#world.changeRights(toAccessChange({ action: 'setQuota', quota }))
+    this.#world.changeAccessControl(toAccessChange({ action: 'setQuota', quota }))
     this.#world.undoAfter(milliseconds, () => this.#change(prefix, true))
   }
 
@@ -109,7 +109,7 @@ export class SimulatedQuotas {
       maxBytes: limitsKeys && rng.chance(0.6) ? 0 : Math.max(1, bytes - 5 + rng.below(60)),
       mode: rng.chance(0.9) ? 'enforce' : 'log',
     }
-    this.#world.changeRights(toAccessChange({ action: remove ? 'removeQuota' : 'setQuota', quota }))
+    this.#world.changeAccessControl(toAccessChange({ action: remove ? 'removeQuota' : 'setQuota', quota }))
   }
 
   #changeRateLimit(remove: boolean): void {
@@ -120,7 +120,7 @@ export class SimulatedQuotas {
       bytesPerSecond: rng.chance(0.3) ? 200 : 0,
       mode: 'enforce',
     } as const
-    this.#world.changeRights(
+    this.#world.changeAccessControl(
       toAccessChange({ action: remove ? 'removeRateLimit' : 'setRateLimit', rateLimit }),
     )
   }

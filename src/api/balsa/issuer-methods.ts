@@ -77,7 +77,7 @@ export function localIssuerKeys({ keyRing }: ExternalTokens): Method<IssuerKeysR
   }
 }
 
-/** Skips the peers that are down, run an older release or have no keys. */
+/** Skips the peers that are down or have no keys. */
 export async function issuerKeysOfPeers(
   channels: Pick<PeerChannels, 'invoke'>,
   peers: readonly NodeId[],

@@ -3,7 +3,7 @@ import { tooBusy } from '../../replica/refusals.ts'
 import { grpcError, internalStatus } from '../../rpc/grpc-errors.ts'
 import { encodeHeaders } from '../../rpc/http2/hpack.ts'
 import type { UnaryCall } from '../../rpc/unary-call.ts'
-import { invalid, type ErrorDetail } from '../../wire/errors/error-detail.ts'
+import { undecodable, type ErrorDetail } from '../../wire/errors/error-detail.ts'
 import { WireError } from '../../wire/encoding/protobuf.ts'
 import { APPLIED_TRAILER } from '../../requests/forwarder.ts'
 import type { Method, Pacing, Request, Responder } from '../../requests/request.ts'
@@ -26,7 +26,7 @@ export function unaryRoutes(
       body = method.request.decode(call.request)
     } catch (error) {
       if (!(error instanceof WireError)) throw error
-      const detail = invalid(error.message)
+      const detail = undecodable(error)
       router.observer.rejected(detail)
       return call.fail(grpcError(detail))
     }

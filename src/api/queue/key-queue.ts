@@ -73,7 +73,7 @@ export type WaitResult =
  * order. So a key is withdrawn only on a condition which proves that no other try has been granted the lock.
  *
  * A call that fails has that proof if it created the key, and the key is unchanged, because the first try to resume a key
- * rewrites it. Later ones do not, in 0.4.0 either. Without the outcome of its join, a call has no proof: an unchanged
+ * rewrites it. Later ones do not. Without the outcome of its join, a call has no proof: an unchanged
  * key may then be that of another try, which holds the lock.
  */
 export class KeyQueue {
@@ -133,7 +133,7 @@ export class KeyQueue {
   async wait(waiter: Waiter, caller: BlockingCaller, noWait = false): Promise<WaitResult> {
     const { watchesOwnKey } = this.#rules
     using guard = caller.guard({ read: [this.range], write: [only(waiter.key)] })
-    // The key was just confirmed, so this node has it and all earlier ones, unless the leader runs an older release.
+    // The key was just confirmed, so this node usually has it and all earlier ones.
     let found = await this.#neighbors(waiter, caller, true)
     if (found.revision < waiter.seenAt) found = await this.#neighbors(waiter, caller)
     for (; ; found = await this.#neighbors(waiter, caller)) {

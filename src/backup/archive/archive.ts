@@ -1,7 +1,7 @@
 import { createHash, randomBytes } from 'node:crypto'
 import { posix } from 'node:path'
 import { DamagedDataError, InvalidArgumentError } from '../../common/errors.ts'
-import { Level } from '../../kv/feature-level.ts'
+import { OldLevel } from '../../kv/old-levels.ts'
 import type { Meta } from '../../kv/layout.ts'
 import { abbreviateKey, AGE, type Cipher } from '../encryption.ts'
 import { damagedBackup, readParts } from '../format.ts'
@@ -319,7 +319,7 @@ export class Archive {
       if (last < from || oldest > to) return false
       if (last !== base?.revision) return true
       summary ??= await this.summaryOf(base)
-      return summary.featureLevel < Level.Identity || lastEvent > summary.events
+      return summary.featureLevel < OldLevel.Identity || lastEvent > summary.events
     }
     return this.#records(from, to, (segment) => {
       const records = this.#readLoaded(segment, isNeeded)

@@ -3,7 +3,7 @@ import { PROBATION_MS, type TimeBounds } from '../../common/clock-witness.ts'
 import type { Clock } from '../../common/clock.ts'
 import { DamagedDataError } from '../../common/errors.ts'
 import { ORDER_TOLERANCE_MS } from '../../common/time-order.ts'
-import { Level } from '../../kv/feature-level.ts'
+import { OldLevel } from '../../kv/old-levels.ts'
 import { MAX_STAMP_STEP_MS } from '../../replica/writes/own-entries.ts'
 import { orDamage } from '../../storage/disk-failure.ts'
 import type { Archive } from './archive.ts'
@@ -156,7 +156,7 @@ async function* supersededBy(
 ): AsyncGenerator<Segment> {
   if (segments.length === 0) return
   const { events, featureLevel } = await archive.summaryOf(base)
-  if (featureLevel < Level.Identity) return
+  if (featureLevel < OldLevel.Identity) return
   for (const segment of segments) {
     let last = 0
     try {

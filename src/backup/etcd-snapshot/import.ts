@@ -1,6 +1,6 @@
 import { crc32 } from 'node:zlib'
 import { ConfigurationError } from '../../common/errors.ts'
-import { Level } from '../../kv/feature-level.ts'
+import { OldLevel } from '../../kv/old-levels.ts'
 import { EMPTY_META, encodeMeta, META_KEY, numberedKey, Prefix, sealedRecord } from '../../kv/layout.ts'
 import { encodeLease, Lease } from '../../kv/leases.ts'
 import { KV_TUNING } from '../../kv/limits.ts'
@@ -68,7 +68,7 @@ export async function importSnapshot(
     rows,
     historyBytes: bytes,
     // Otherwise `successorOf` raises the level, after it has chosen the wide revision gap of the lower one.
-    featureLevel: isFinal && accessControl.table.tokens ? Level.SignedTokens : Level.EtcdRules,
+    featureLevel: isFinal && accessControl.table.tokens ? OldLevel.SignedTokens : OldLevel.EtcdRules,
     accessControl,
     archiveAndStandby: { ...EMPTY_META.archiveAndStandby, sparseUpTo: snapshot.sparseUpTo },
   })
@@ -133,7 +133,7 @@ export async function importAccessControl(
   const password = rootPassword === undefined ? NO_BYTES : await hashPassword(rootPassword, sha256)
   const accessControl = new AccessControl({
     enabled: authEnabled,
-    // The cluster then starts at the level `SignedTokens`, and never accepts tokens of the old kind.
+    // The cluster then starts at the level `SignedTokens`, so that `withOldTokens` does not apply.
     ...(password.length > 0 && { tokens: NO_TOKENS }),
     changes: Math.max(0, authRevision - 1),
     users: users.map(({ name, roles }) => ({ name, roles, password: name === ROOT ? password : NO_BYTES })),

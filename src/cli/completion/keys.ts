@@ -63,7 +63,7 @@ async function readableChildrenOf(
   options: ReadOptions,
 ): Promise<Uint8Array[]> {
   const start = Buffer.from(prefix)
-  const { roles } = await client.rights({ own: true, timeoutMs: options.timeoutMs })
+  const { roles } = await client.accessControl({ own: true, timeoutMs: options.timeoutMs })
   const ranges = roles
     .flatMap(({ permissions }) => permissions.filter(({ read }) => read))
     .flatMap((granted) => overlapOf(granted, start) ?? [])

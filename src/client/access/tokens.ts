@@ -3,11 +3,10 @@ import { type AccessChange, NO_CHANGE } from '../../wire/access/access-control.t
 import type { TokenTable } from '../../wire/access/token-table.ts'
 import { checkOptions } from '../calls/arguments.ts'
 
-/** Ends one token, all that a node's key has signed, or all of the old kind. None of these can be undone. */
+/** Ends one token, or all that a node's key has signed. Neither can be undone. */
 export type TokenChange =
   | { readonly action: 'revokeToken'; readonly token: string }
   | { readonly action: 'withdrawTokenKey'; readonly id: string }
-  | { readonly action: 'refuseOldTokens' }
 
 /** The tokens that a cluster accepts. Times are in milliseconds since the Unix epoch. */
 export interface TokenStatus {
@@ -18,15 +17,12 @@ export interface TokenStatus {
     readonly state: 'active' | 'retired' | 'withdrawn'
     readonly retiredAtMs?: number
   }[]
-  /** Only in a cluster that has had tokens of the old kind, which a backup is enough to forge. */
-  readonly oldTokens?: { readonly accepted: boolean; readonly untilMs: number }
 }
 
 /** The field of each action, besides `action` itself. */
-const FIELDS: Readonly<Record<TokenChange['action'], readonly string[]>> = Object.freeze({
-  revokeToken: ['token'],
-  withdrawTokenKey: ['id'],
-  refuseOldTokens: [],
+const FIELDS: Readonly<Record<TokenChange['action'], string>> = Object.freeze({
+  revokeToken: 'token',
+  withdrawTokenKey: 'id',
 })
 
 export function isTokenChange(change: { readonly action: string }): change is TokenChange {
@@ -36,22 +32,20 @@ export function isTokenChange(change: { readonly action: string }): change is To
 /** Throws InvalidArgumentError, which never quotes the token. */
 export function toWireTokenChange(change: TokenChange): AccessChange {
   const { action } = change
-  checkOptions(change, new Set(['action', ...FIELDS[action]]))
-  if (action === 'refuseOldTokens') return { ...NO_CHANGE, action }
+  checkOptions(change, new Set(['action', FIELDS[action]]))
   const token = action === 'revokeToken' ? change.token : change.id
   if (typeof token !== 'string' || token === '')
-    throw new InvalidArgumentError(`\`${FIELDS[action][0]}\` must be a nonempty string`)
+    throw new InvalidArgumentError(`\`${FIELDS[action]}\` must be a nonempty string`)
   return { ...NO_CHANGE, action, token }
 }
 
 export function toTokenStatus(table: TokenTable | undefined): TokenStatus {
-  const { keys = [], acceptsOld = false, oldUntilMs = 0 } = table ?? {}
+  const { keys = [] } = table ?? {}
   return {
     keys: keys.map(({ id, node, retiredAtMs, isWithdrawn }) =>
       retiredAtMs === 0
         ? { id, node, state: 'active' }
         : { id, node, state: isWithdrawn ? 'withdrawn' : 'retired', retiredAtMs },
     ),
-    ...(oldUntilMs > 0 && { oldTokens: { accepted: acceptsOld, untilMs: oldUntilMs } }),
   }
 }

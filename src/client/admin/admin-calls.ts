@@ -37,12 +37,11 @@ export function writeAccessControl(
 
 export function readAccessControl(
   deps: ClientDeps,
-  method: string,
   options:
     (CallOptions & { readonly own?: boolean | undefined; readonly tokens?: boolean | undefined }) | undefined,
 ): Promise<AccessControl> {
   const { requests, timeoutMs: defaultMs } = deps
-  return promiseOf(method, undefined, (resolve, reject) => {
+  return promiseOf('accessControl', undefined, (resolve, reject) => {
     const { own, tokens, timeoutMs } = checkOptions(options, ACCESS_CONTROL_OPTIONS) ?? {}
     requests.queryAccessControl(
       own,

@@ -123,16 +123,11 @@ function boundBytes(bytes: Bytes, limits: SizeLimits): Uint8Array {
 /** Reads one page of a range at a revision (0 for the latest). */
 export type ReadPage = (query: RangeQuery, revision: number, isFirst: boolean) => Promise<ReadResult>
 
-/** The part of a `PagedScan` that a test double has to implement. */
-export interface Scan<Item> extends AsyncIterable<Item> {
-  readonly revision: number | undefined
-}
-
 /**
  * The entries in a range, read page by page at a single revision. One page is prefetched while the caller processes
  * the current one. Leaving the loop ends the scan.
  */
-export class PagedScan<Item> implements Scan<Item> {
+export class PagedScan<Item> implements AsyncIterable<Item> {
   readonly #read: ReadPage
   readonly #query: RangeQuery
   readonly #limit: number

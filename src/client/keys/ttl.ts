@@ -17,9 +17,8 @@ import { operationOf, mismatchError } from './transaction.ts'
 type OperationOf<Type extends Operation['type']> = Extract<Operation, { readonly type: Type }>
 
 /**
- * Gives the keys of a cas or putMany a TTL by sending it as a transaction, whose steps older nodes reject. They would
- * ignore a new field on the plain operations and keep the keys forever. Other calls are unchanged: a put has its own
- * field.
+ * Gives the keys of a cas or putMany a TTL by sending it as a transaction, because those commands have no field for it.
+ * Other calls are unchanged: a put has its own field.
  */
 export function withTtl(
   body: CallBody,

@@ -20,11 +20,8 @@ export interface LeadOptions {
 /** Runs once per term. `signal` is aborted when leadership is lost or the loop is stopped. */
 export type LeaderTask = (term: Pick<Leadership, 'key' | 'token' | 'signal'>) => unknown
 
-/**
- * Runs under a lock. The property makes it resemble `LockOptions`, so that a subclass can override `lock` with only the
- * signature that takes no task.
- */
-export type LockTask<Result> = ((lock: Lock) => Result) & { readonly permits?: undefined }
+/** Runs under a lock. */
+export type LockTask<Result> = (lock: Lock) => Result
 
 /**
  * The tasks that a client is running under locks or as a leader. Their locks must outlive `close`, or the next holder

@@ -6,7 +6,6 @@ import {
 } from '../../common/errors.ts'
 import type { StreamStatus } from '../../rpc/message-stream.ts'
 import { status } from '../../rpc/status.ts'
-import { levelHeld, toError } from '../../wire/errors/error-detail.ts'
 
 /** The endpoint does not have the method, though another node may. */
 export class UnknownMethodError extends InvalidArgumentError {}
@@ -32,9 +31,4 @@ export function refusalOf(
     default:
       return undefined
   }
-}
-
-/** The error that a leader would return, for a command that checks the feature level before it sends anything. */
-export function levelHeldError(level: number, holders: readonly string[]): BalsaError {
-  return toError(levelHeld(level, holders), { write: false })
 }

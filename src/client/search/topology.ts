@@ -51,7 +51,7 @@ export class Topology {
   #members: readonly string[] = []
   /** True once a node has responded at any address. */
   everConnected = false
-  /** True if the latest hello says so. Older nodes do not say. */
+  /** True if the latest hello says so. */
   hasNoRateLimits = false
   /** The shortest wait for a hello so far. */
   latencyMs: number | undefined

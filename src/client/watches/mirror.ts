@@ -15,7 +15,7 @@ import type { Reporter } from '../monitoring/reporter.ts'
 import { RevisionWaiters, type WaitTarget } from './revision-waiters.ts'
 import { retryRead } from '../calls/retry.ts'
 import { type Change, type Entry, withKeyText } from '../calls/results.ts'
-import type { Scan } from '../keys/scan.ts'
+import type { PagedScan } from '../keys/scan.ts'
 import { MIN_SILENCE_MS, type Watch } from './watch.ts'
 
 export interface MirrorEvents {
@@ -43,7 +43,7 @@ export interface MirrorOptions {
 
 /** How a mirror reads and watches its range. */
 export interface MirrorSource {
-  scan(signal?: AbortSignal): Scan<Entry>
+  scan(signal?: AbortSignal): PagedScan<Entry>
   watch(fromRevision: number): Watch
 }
 
@@ -120,7 +120,7 @@ export class Mirror extends EventEmitter<MirrorEvents> implements Entries {
     return this.#watch?.connected ?? false
   }
 
-  /** @internal See `waitForRevision`. Test doubles of this class would have to implement a public method. */
+  /** @internal See `waitForRevision`. */
   waitFor(revision: number, options?: CallOptions): Promise<void> {
     return new CompositeCall('waitForRevision', revision, options).run(() => {
       checkRevision(revision)

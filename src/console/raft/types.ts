@@ -65,7 +65,7 @@ export interface ShownNode {
   readonly voter: boolean
   /** Empty if unknown. */
   readonly clientAddress: string
-  /** A `silent` node is connected but sends no report: it is hung or running an older release. */
+  /** A `silent` node is connected but sends no report: it is hung. */
   readonly contact: 'up' | 'silent' | 'down'
   /** If the node is not up, its last known state, if any. */
   readonly state?: ServerState | undefined

@@ -1,4 +1,4 @@
-import { Level } from '../feature-level.ts'
+import { OldLevel } from '../old-levels.ts'
 import {
   type AccessTable,
   type Role,
@@ -93,12 +93,12 @@ function tableAfter(accessControl: AccessControl, change: AccessChange, featureL
   const { action, user, role, password } = change
   if (password.length > 0 && !isPasswordHash(password))
     throw new RefusedChangeError('the password is not hashed in a scrypt format that this version supports')
-  if (featureLevel >= Level.Limits && isLimitAction(action)) {
+  if (featureLevel >= OldLevel.Limits && isLimitAction(action)) {
     const limits = limitsAfter(accessControl.limits, change, NAME)
     if ('code' in limits) throw new RefusedChangeError(limits.message)
     return withLimits(table, limits)
   }
-  if (featureLevel >= Level.Issuers && ISSUER_ACTIONS.has(action)) {
+  if (featureLevel >= OldLevel.Issuers && ISSUER_ACTIONS.has(action)) {
     const issuers = issuersAfter(table, change, featureLevel)
     if ('code' in issuers) throw new RefusedChangeError(issuers.message)
     const bound = action === 'bind' ? change.issuer!.bindings[0]!.role : ROOT
@@ -191,7 +191,7 @@ function tableAfter(accessControl: AccessControl, change: AccessChange, featureL
 }
 
 function validateName(name: string, featureLevel: number): string {
-  const allowsUnicode = featureLevel >= Level.EtcdRules
+  const allowsUnicode = featureLevel >= OldLevel.EtcdRules
   if ((allowsUnicode ? NAME : PLAIN_NAME).test(name)) return name
   const allowed = allowsUnicode
     ? 'visible characters, with no leading space'

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import type { AccessChange, AccessTable } from '../../wire/access/access-control.ts'
 import { type ErrorDetail, invalid } from '../../wire/errors/error-detail.ts'
 import { type Binding, binding, isSecureUrl, type Issuer } from '../../wire/access/issuers.ts'
-import { Level } from '../../wire/feature-level.ts'
+import { OldLevel } from '../old-levels.ts'
 
 export const ISSUER_ACTIONS: ReadonlySet<string> = new Set(['setIssuer', 'deleteIssuer', 'bind', 'unbind'])
 
@@ -45,7 +45,7 @@ export function issuersAfter(
   const others = issuers.filter((each) => each !== existing)
   const withIssuer = (next: Issuer): Issuer[] => [...others, next].sort((a, b) => (a.name < b.name ? -1 : 1))
   if (action === 'setIssuer') {
-    const mayChangeUrl = featureLevel >= Level.SignedTokens && existing?.bindings.length === 0
+    const mayChangeUrl = featureLevel >= OldLevel.SignedTokens && existing?.bindings.length === 0
     const problem =
       issuerProblem(issuer) ?? conflictOf(issuer, mayChangeUrl ? undefined : existing, others, table)
     return problem === undefined

@@ -7,8 +7,8 @@ import { AccessControl } from './access-control.ts'
 export const TOKEN_ACTIONS: ReadonlySet<string> = new Set([
   'revokeToken',
   'withdrawTokenKey',
-  'refuseOldTokens',
   // Only nodes request these.
+  'refuseOldTokens',
   'addTokenKey',
   'retireTokenKey',
   'expireTokenKeys',
@@ -29,7 +29,10 @@ export const NO_TOKENS: TokenTable = Object.freeze({
   oldUntilMs: 0,
 })
 
-/** Returns the state at the start of feature level `SignedTokens`. Without a password, no old token can exist. */
+/**
+ * Returns the state at the start of feature level `SignedTokens`. Earlier tokens were signed only with a password hash, and
+ * nodes of 0.7.0 accept those while the state has `acceptsOld`. This release never does, but the field is part of the hash.
+ */
 export function withOldTokens(previous: AccessControl): AccessControl {
   const isNeeded = previous.hasPasswords && previous.table.tokens === undefined
   return isNeeded ? withTokens(previous, { ...NO_TOKENS, acceptsOld: true }) : previous
@@ -77,10 +80,9 @@ export function applyTokenChange(
   }
 }
 
-/** True if `expireTokenKeys` would drop a key, or end the old kind. */
+/** True if `expireTokenKeys` would drop a key. */
 export function isExpiryDue(table: TokenTable, nowMs: number): boolean {
-  const { acceptsOld, keys } = tableAt(table, nowMs)
-  return acceptsOld !== table.acceptsOld || keys.length < table.keys.length
+  return tableAt(table, nowMs).keys.length < table.keys.length
 }
 
 function tableAt(table: TokenTable, atMs: number): TokenTable {

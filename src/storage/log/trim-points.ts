@@ -5,12 +5,6 @@ import type { LogIndex, LogPosition } from '../../raft/types.ts'
  */
 export const TRIM_STEP_BYTES = 256 * 1024
 
-/**
- * The maximum number of trim points that one batch spans. Only every other append trims, and a single append may add
- * several trim points.
- */
-const MAX_BATCH_POINTS = 64
-
 interface TrimPoint {
   readonly position: LogPosition
   /** The cumulative size of the entries up to this position, in bytes. */
@@ -64,11 +58,5 @@ export class TrimPoints {
     return this.#points.findLast(
       ({ position, bytes }) => position.index <= upTo && this.#endBytes - bytes >= keepBytes,
     )?.position
-  }
-
-  /** Returns the first trim points up to `upTo`, which are the candidate ends of the next batch. */
-  next(upTo: LogIndex): readonly LogPosition[] {
-    const candidates = this.#points.slice(0, MAX_BATCH_POINTS).map(({ position }) => position)
-    return candidates.filter(({ index }) => index <= upTo)
   }
 }

@@ -1,7 +1,7 @@
 import type { Clock } from '../../common/clock.ts'
 import { DamagedDataError } from '../../common/errors.ts'
 import { withRootPassword } from '../../kv/access/changes.ts'
-import { Level } from '../../kv/feature-level.ts'
+import { OldLevel } from '../../kv/old-levels.ts'
 import { Lineage } from '../../kv/history/lineage.ts'
 import { decodeMeta, encodeMeta, type Meta, META_KEY, Prefix, prefixBytes } from '../../kv/layout.ts'
 import {
@@ -99,8 +99,8 @@ export function successorOf(
   const { applied, revision: lastRevision, lineage, featureLevel } = meta
   const { issuers, tokens } = meta.accessControl.table
   const { archive, following, sparseUpTo } = meta.archiveAndStandby
-  // Below this level, an older release must be able to restore the other members to an identical state.
-  const hasIdentities = featureLevel >= Level.Identity
+  // Members that 0.7.0 and this release restore separately must get an identical state.
+  const hasIdentities = featureLevel >= OldLevel.Identity
   const knownRevision = Math.max(lastRevision, reached)
   const revision =
     firstRevision === undefined
@@ -116,7 +116,7 @@ export function successorOf(
     // An archive can add issuers and token keys to a base backup from before their level.
     featureLevel: Math.max(
       featureLevel,
-      tokens ? Level.SignedTokens : issuers ? Level.Issuers : Level.Lineage,
+      tokens ? OldLevel.SignedTokens : issuers ? OldLevel.Issuers : OldLevel.Lineage,
     ),
     accessControl:
       rootPassword === undefined ? meta.accessControl : withRootPassword(meta.accessControl, rootPassword),

@@ -93,7 +93,6 @@ export class MessageTransport implements Transport {
       clientAddress: '',
       starts: [],
       inMajority: false,
-      features: [],
       isNew: true,
       featureLevel: NEWEST_LEVEL, // all nodes run this version
     }

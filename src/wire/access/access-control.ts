@@ -57,11 +57,11 @@ export interface AccessTable {
   readonly roles: readonly Role[]
   /** The number of changes so far. */
   readonly changes: number
-  /** Undefined if there are none, so that the table is encoded as it was below feature level `Limits`. */
+  /** Undefined if there are none, so that the table is encoded and hashed as it was before limits existed. */
   readonly limits?: Limits | undefined
   /** Sorted by name. Absent if there are none. */
   readonly issuers?: readonly Issuer[] | undefined
-  /** Absent below feature level `SignedTokens`, and until a user has a password. */
+  /** Absent until a user has a password. */
   readonly tokens?: TokenTable | undefined
 }
 
@@ -141,13 +141,13 @@ export const ACCESS_CHANGE: LeveledFields<AccessChange> = {
   role: [3, string, First],
   password: [4, bytes, First],
   permission: [5, nullable(permission, 'permission'), First],
-  quota: [6, optional(quota, 'quota'), Level.Limits],
-  rateLimit: [7, optional(rateLimit, 'rate limit'), Level.Limits],
+  quota: [6, optional(quota, 'quota'), Level.First],
+  rateLimit: [7, optional(rateLimit, 'rate limit'), Level.First],
   // Only the leader's `RequestGuard` reads this, so a node that skips it cannot diverge.
   force: [8, optional(bool), First],
-  issuer: [9, optional(issuer, 'issuer'), Level.Issuers],
-  token: [10, optional(string), Level.SignedTokens],
-  tokens: [11, optional(tokenChange, 'token change'), Level.SignedTokens],
+  issuer: [9, optional(issuer, 'issuer'), Level.First],
+  token: [10, optional(string), Level.First],
+  tokens: [11, optional(tokenChange, 'token change'), Level.First],
 }
 
 /** The codec for a change. */

@@ -31,7 +31,7 @@ export interface TokenTable {
   /** Oldest first. */
   readonly keys: readonly TokenKey[]
   readonly revocations: readonly Revocation[]
-  /** True while tokens of the old kind are accepted. It never becomes true again. */
+  /** True while 0.7.0 accepts tokens without a signature; see `withOldTokens`. It never becomes true again. */
   readonly acceptsOld: boolean
   /** The end of that period. 0 if there was none, or until the first change brings the time of day. */
   readonly oldUntilMs: number

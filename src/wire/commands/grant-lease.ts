@@ -42,7 +42,6 @@ const GRANT_LEASE: LeveledFields<GrantLeaseOperation> = {
   ttlMs: [2, uint, Level.First],
   // Only for display, so a node that skips it does not diverge, and locks work during an upgrade.
   owner: [3, optional(leaseOwner), Level.First],
-  // No node acts on it below `Level.Reserves`, so clients need not know the level.
   reserve: [4, reserveUse, Level.First],
 }
 

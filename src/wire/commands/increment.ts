@@ -46,7 +46,7 @@ export const incrementResponse: ResponseWith<'revision' | 'succeeded' | 'results
 
 export const incrementCommand: CommandDefinition<IncrementOperation, 'Increment'> = {
   field: 13,
-  level: Level.Counters,
+  level: Level.First,
   encoding: incrementOperation,
   method: 'Increment',
   request: incrementRequest,

@@ -24,7 +24,7 @@ export const changeRightsResponse: Codec<object> = Object.freeze({
 
 export const rightsCommand: CommandDefinition<AccessControlOperation, 'ChangeRights'> = {
   field: 12,
-  level: Level.Rights,
+  level: Level.First,
   encoding: leveled<AccessControlOperation>({ type: 'rights', ...ACCESS_CHANGE }),
   method: 'ChangeRights',
   request: changeRightsRequest,

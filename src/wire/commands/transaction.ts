@@ -24,7 +24,7 @@ interface EncodedTransaction extends Omit<TransactionOperation, 'type' | keyof T
 const ENCODED_TRANSACTION: LeveledFields<EncodedTransaction> = {
   transaction: [1, optional(transaction, 'a transaction'), Level.First],
   maxAnswerBytes: [2, uint, Level.First],
-  etcdRules: [4, unlessZero(bool), Level.EtcdRules],
+  etcdRules: [4, unlessZero(bool), Level.First],
 }
 
 /** Converts the operation to its encoded form. */

@@ -5,7 +5,7 @@ import {
   NO_BYTES,
   Reader,
   varintSize,
-  WireError,
+  UnknownChoiceError,
   WireType,
   Writer,
 } from './protobuf.ts'
@@ -391,7 +391,7 @@ function interpreted<T>(fields: readonly ResolvedField[]): Body<T> {
 }
 
 function fail(message: string): never {
-  throw new WireError(message)
+  throw new UnknownChoiceError(message)
 }
 
 // ---- field types ----

@@ -11,6 +11,9 @@ export class WireError extends Error {
   }
 }
 
+/** A oneof or an enum has no value that this release knows. The sender may run a newer one. */
+export class UnknownChoiceError extends WireError {}
+
 /** Wire types of protobuf's encoding, https://protobuf.dev/programming-guides/encoding/ */
 export const WireType = { Varint: 0, Fixed64: 1, Bytes: 2, Fixed32: 5 } as const
 

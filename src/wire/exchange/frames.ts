@@ -64,7 +64,7 @@ export interface ClientRequest {
   /** Chosen by the client. The response has the same id. */
   readonly id: number
   readonly body: ClientRequestBody
-  /** The caller's span. It is outside of the command, so it never reaches the log. Older nodes skip it. */
+  /** The caller's span. It is outside of the command, so it never reaches the log. */
   readonly trace?: TraceContext | undefined
   /** Only on `Raft.Forward`: the credentials of this request's caller, its connection number and its address. */
   readonly peerName?: string | undefined
@@ -215,11 +215,11 @@ export interface ServerHello extends ClusterIds {
   readonly nodeId: string
   /** The leader, if the node knows it. */
   readonly leader: LeaderHint | undefined
-  /** The members' client addresses. Empty if the node runs an older version. */
+  /** The members' client addresses. */
   readonly members: readonly string[]
   /** True if the node was not keeping up with the cluster when it sent this. */
   readonly isStale?: boolean | undefined
-  /** True if no rate limit was set at that time. Older nodes do not say. */
+  /** True if no rate limit was set at that time. */
   readonly hasNoRateLimits?: boolean | undefined
 }
 
@@ -242,7 +242,7 @@ export interface ServerFrame {
   /** Only on `Raft.Forward`, with write results: the sender's applied index and its term. Otherwise 0. */
   readonly applied: number
   readonly term: number
-  /** With the reply to a ping: true if the node's writes wait only for disks. Older nodes do not say. */
+  /** With the reply to a ping: true if the node's writes wait only for disks. */
   readonly hasRoom: boolean
 }
 

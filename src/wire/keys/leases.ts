@@ -120,7 +120,7 @@ export interface LeaseQuery {
    * permission on all of their keys. By default, any user can do both.
    */
   readonly etcdRules?: boolean | undefined
-  /** The maximum number of leases in a list, which is ordered by id. Default: all. Release 0.1.0b always lists all. */
+  /** The maximum number of leases in a list, which is ordered by id. Default: all. */
   readonly limit?: number | undefined
   /** The list continues after this id. */
   readonly after?: bigint | undefined
@@ -152,8 +152,7 @@ export async function* leasePages(
 ): AsyncIterable<readonly LeaseStatus[]> {
   for (let after = 0n; ;) {
     const page = await request({ leases: [], keys: false, renew: false, limit: LEASES_PER_PAGE, after })
-    // If a node of an older release has become leader in the meantime, it lists from the beginning.
-    const leases = page?.leases?.filter(({ id = 0n }) => id > after) ?? []
+    const leases = page?.leases ?? []
     yield leases
     if (page?.more !== true || leases.length === 0) return
     after = leases.at(-1)!.id!

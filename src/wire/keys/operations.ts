@@ -17,10 +17,10 @@ import {
 import { Level } from '../feature-level.ts'
 import { leaseId } from './leases.ts'
 import { leveled, leveledEnum, type LeveledFields, leveledOneOf, withLevels } from '../encoding/leveled.ts'
-import { WireError } from '../encoding/protobuf.ts'
+import { UnknownChoiceError, WireError } from '../encoding/protobuf.ts'
 import { type KeyRange, RANGE_QUERY, type StepQuery } from './range.ts'
 
-const { First, EtcdRules, Counters, Bounds } = Level
+const { First } = Level
 
 // ---- keys ----
 
@@ -40,7 +40,7 @@ export const PAIR: LeveledFields<Put> = {
 
 /**
  * The values that an increment may produce: signed 64-bit integers, or only those that a double holds exactly. `min` and
- * `max` require a bounded range, because an older node would skip those fields, but refuses an unknown range.
+ * `max` require a bounded range, as in the entries that are already in logs.
  */
 export type CounterRange = 'int64' | 'double' | 'boundedInt64' | 'boundedDouble'
 
@@ -59,9 +59,9 @@ export interface IncrementOperation {
 }
 
 const counterRange = leveledEnum<CounterRange>(
-  { int64: First, double: First, boundedInt64: Bounds, boundedDouble: Bounds },
+  { int64: First, double: First, boundedInt64: First, boundedDouble: First },
   () => {
-    throw new WireError('an increment has an unknown range')
+    throw new UnknownChoiceError('an increment has an unknown range')
   },
 )
 
@@ -71,8 +71,8 @@ export const INCREMENT: LeveledFields<IncrementOperation> = {
   value: [2, bytes, First],
   ttlMs: [3, unlessZero(uint), First],
   increment: [4, counterRange, First],
-  min: [5, optional(bytes), Bounds],
-  max: [6, optional(bytes), Bounds],
+  min: [5, optional(bytes), First],
+  max: [6, optional(bytes), First],
 }
 
 /** A field of unary/integers.ts. Skipping it like an unknown one would drop a bound. No release lets it into the log. */
@@ -156,12 +156,12 @@ const comparison = leveledEnum<Comparison>(
     notEqual: First,
     less: First,
     greater: First,
-    missingOrNotEqual: EtcdRules,
-    atMost: Bounds,
-    atLeast: Bounds,
+    missingOrNotEqual: First,
+    atMost: First,
+    atLeast: First,
   },
   () => {
-    throw new WireError(UNKNOWN_CONDITION)
+    throw new UnknownChoiceError(UNKNOWN_CONDITION)
   },
 )
 
@@ -181,7 +181,7 @@ export function conditionWith(
           createRevision: [6, uint, First, 'with'],
           modRevision: [7, uint, First, 'with'],
           lease: [8, leaseId, First, 'with'],
-          integer: [9, bytes, Bounds, 'with'],
+          integer: [9, bytes, First, 'with'],
           ...aliases,
         },
         { needed: UNKNOWN_CONDITION },
@@ -205,7 +205,7 @@ export function conditionWith(
 
 /**
  * A step of a transaction. Each sees the effects of those before it. `keepsValue`, `keepsLease` and `revision` are valid only with
- * `etcdRules`, which carries their feature level.
+ * `etcdRules`.
  */
 export type Step = PutStep | DeleteStep | RangeStep | NestedStep
 
@@ -229,10 +229,7 @@ const putStep = leveled<Omit<PutStep, 'ttlMs' | 'increment' | 'min' | 'max'>>({
   keepsLease: [6, unlessZero(bool), First],
 })
 
-/**
- * A separate step type on the wire, so that older nodes refuse it. They would ignore a new field, and keep the key
- * forever.
- */
+/** On the wire and in the log, a put with a TTL is a separate type of step. */
 interface PutWithTtlStep extends Pick<PutStep, 'key' | 'value' | 'ttlMs' | 'previous'> {
   readonly type: 'putWithTtl'
 }
@@ -317,8 +314,8 @@ export function transactionWith(
       delete: [2, deleteStep, First],
       range: [3, rangeStep, First],
       transaction: [4, nestedStep, First],
-      putWithTtl: [5, putWithTtlStep, EtcdRules],
-      increment: [6, increment, Counters],
+      putWithTtl: [5, putWithTtlStep, First],
+      increment: [6, increment, First],
     },
     { once: 'a step', needed: 'a transaction has an unknown step' },
   )

@@ -25,13 +25,13 @@ export interface WatchRequest extends KeyRange {
   readonly revision: number
   /** Also send the entry that each change replaced. */
   readonly previous: boolean
-  /** Also send the times of the events. Older releases ignore this. */
+  /** Also send the times of the events. */
   readonly times?: boolean | undefined
   /**
    * The cluster that the client expects; empty for any. If present, the first response includes the node's `cluster`.
    */
   readonly clusterId?: Uint8Array
-  /** Lets the node omit the changes of other keys than some; see `keyFilterOf`. Older releases ignore this. */
+  /** Lets the node omit the changes of other keys than some; see `keyFilterOf`. */
   readonly keyFilter?: Uint8Array | undefined
 }
 

@@ -79,7 +79,7 @@ export interface EventRange {
   /** The same for those that are no longer kept. */
   readonly trimmed: number
   readonly trimmedBytes: number
-  /** True while the archive may lack events from before the feature level `Identity`, which only journals have. */
+  /** True while the archive may lack events from before the state stored them, which only journals have. */
   readonly hasOlder: boolean
 }
 
@@ -136,15 +136,15 @@ export type ArchiveOrStandbyChange =
 /** Selects a change by its type. */
 export type ArchiveOrStandbyChangeOf<Type> = Extract<ArchiveOrStandbyChange, { readonly type: Type }>
 
-const { First, EtcdRules, Identity } = Level
+const { First } = Level
 
 const archive = leveled<ArchiveSettings>({
   location: [1, string, First],
   folder: [2, string, First],
   lagMs: [3, uint, First],
   keepMs: [4, uint, First],
-  recipients: [5, list(string, 'recipients'), Level.Encryption],
-  keyChanges: [6, unlessZero(uint), Level.Encryption],
+  recipients: [5, list(string, 'recipients'), First],
+  keyChanges: [6, unlessZero(uint), First],
 })
 
 const clusterRef = leveled<ClusterRef>({
@@ -156,9 +156,9 @@ const FOLLOW: LeveledFields<FollowSettings> = {
   source: [1, string, First],
   sourceId: [2, ownBytes, First],
   prefix: [3, ownBytes, First],
-  sourceIdentity: [5, optional(ownBytes), Identity],
-  sourceAncestors: [6, list(clusterRef, 'ancestors'), Identity],
-  mayRecopy: [7, bool, Identity],
+  sourceIdentity: [5, optional(ownBytes), First],
+  sourceAncestors: [6, list(clusterRef, 'ancestors'), First],
+  mayRecopy: [7, bool, First],
 }
 
 const eventRange = message<EventRange>({
@@ -177,7 +177,7 @@ export const archiveAndStandbyState: MessageType<ArchiveAndStandby> = message<Ar
       leveled<StandbyState>({
         ...FOLLOW,
         copyingAfter: [4, optional(uint), First],
-        stopped: [8, optional(string), Identity],
+        stopped: [8, optional(string), First],
       }),
     ),
   ],
@@ -202,7 +202,7 @@ const setArchive = leveled<ArchiveOrStandbyChangeOf<'setArchive'>>({
 const replay = leveled<ArchiveOrStandbyChangeOf<'replay'>>({
   type: 'replay',
   records: [1, list(revisionRecord, 'records', noItemLimit), First],
-  spans: [2, list(timeSpan, 'spans', noItemLimit), Level.Times],
+  spans: [2, list(timeSpan, 'spans', noItemLimit), First],
 })
 
 const follow = leveled<ArchiveOrStandbyChangeOf<'follow'>>({ type: 'follow', ...FOLLOW })
@@ -214,7 +214,7 @@ const copy = leveled<ArchiveOrStandbyChangeOf<'copy'>>({
   leases: [3, list(recordedLease, 'leases', noItemLimit), First],
   deleted: [4, list(bytes, 'keys', noItemLimit), First],
   isLast: [5, bool, First],
-  spans: [6, list(timeSpan, 'spans', noItemLimit), Level.Times],
+  spans: [6, list(timeSpan, 'spans', noItemLimit), First],
 })
 
 const promote = leveled<ArchiveOrStandbyChangeOf<'promote'>>({
@@ -247,15 +247,15 @@ const quotas = leveled<ArchiveOrStandbyChangeOf<'quotas'>>({
 
 const changes = leveledOneOf<ArchiveOrStandbyChange>(
   {
-    setArchive: [1, setArchive, EtcdRules],
-    replay: [2, replay, EtcdRules],
-    follow: [3, follow, EtcdRules],
-    copy: [4, copy, EtcdRules],
-    promote: [5, promote, EtcdRules],
-    identify: [6, identify, Identity],
-    stop: [7, stop, Identity],
-    archived: [8, archived, Identity],
-    quotas: [9, quotas, Level.Limits],
+    setArchive: [1, setArchive, First],
+    replay: [2, replay, First],
+    follow: [3, follow, First],
+    copy: [4, copy, First],
+    promote: [5, promote, First],
+    identify: [6, identify, First],
+    stop: [7, stop, First],
+    archived: [8, archived, First],
+    quotas: [9, quotas, First],
   },
   { needed: 'an entry has a missing or unknown archive or standby change' },
 )

@@ -1,6 +1,5 @@
 // Unary calls accept integers where the log has decimal text. They are converted when the request is decoded, so they
-// never reach the log, and need no feature level. An older node that gets such a request skips them, and then refuses
-// it, because an increment has no amount or a condition has no subject.
+// never reach the log, and need no feature level.
 import { converted, type FieldType, mapped, type MessageType, optional } from '../encoding/codec.ts'
 import { Level } from '../feature-level.ts'
 import { leveled, type LeveledFields } from '../encoding/leveled.ts'
@@ -69,7 +68,7 @@ const BOUNDED: Readonly<Record<CounterRange, CounterRange>> = {
   boundedDouble: 'boundedDouble',
 }
 
-/** Returns the form for the log. A mix of both forms is refused, because an older node would apply only a part of it. */
+/** Returns the form for the log. A mix of both forms is refused. */
 export function loggedIncrement({
   amount,
   minSum,

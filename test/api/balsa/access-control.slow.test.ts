@@ -56,17 +56,19 @@ describe('user permissions', () => {
     })
     assert.equal(await callUnary(cluster.addresses[0]!, kvMethods.GrantLease.path, command), 'ok')
     await client.put('b/leased', 'v', { leaseId: `${LEASE}` })
-    for (const user of Object.keys(USERS)) await client.changeRights({ action: 'addUser', ...loginOf(user) })
+    for (const user of Object.keys(USERS))
+      await client.changeAccessControl({ action: 'addUser', ...loginOf(user) })
     const range = { prefix: 'a/' }
     for (const [role, may] of [
       ['reader', { read: true }],
       ['writer', { write: true }],
     ] as const) {
-      await client.changeRights({ action: 'addRole', role })
-      await client.changeRights({ action: 'grantPermission', role, range, ...may })
-      for (const user of [role, 'editor']) await client.changeRights({ action: 'grantRole', user, role })
+      await client.changeAccessControl({ action: 'addRole', role })
+      await client.changeAccessControl({ action: 'grantPermission', role, range, ...may })
+      for (const user of [role, 'editor'])
+        await client.changeAccessControl({ action: 'grantRole', user, role })
     }
-    await client.changeRights({ action: 'enable' })
+    await client.changeAccessControl({ action: 'enable' })
     root = clientOf(loginOf('root'))
   })
 
@@ -197,8 +199,8 @@ describe('user permissions', () => {
   })
 
   it('end a watch when revoked, before it receives any later event', async () => {
-    await root.changeRights({ action: 'addUser', ...loginOf('guest') })
-    await root.changeRights({ action: 'grantRole', user: 'guest', role: 'reader' })
+    await root.changeAccessControl({ action: 'addUser', ...loginOf('guest') })
+    await root.changeAccessControl({ action: 'grantRole', user: 'guest', role: 'reader' })
     const guest = clientOf(loginOf('guest'))
     const heard: string[] = []
     const { revision } = await root.put('a/w', 'before')
@@ -207,7 +209,7 @@ describe('user permissions', () => {
         heard.push(entry?.text() ?? '')
         if (heard.length > 1) break
         if (heard.length === 1) {
-          await root.changeRights({ action: 'revokeRole', user: 'guest', role: 'reader' })
+          await root.changeAccessControl({ action: 'revokeRole', user: 'guest', role: 'reader' })
           await root.put('a/w', 'after')
         }
       }
@@ -219,19 +221,22 @@ describe('user permissions', () => {
 
   it("let users set their own password, but no one else's", async () => {
     const misspelt = { action: 'addUser', user: 'x', pasword: 'secret' } as const
-    await assert.rejects(root.changeRights(misspelt), { code: 'INVALID_ARGUMENT', message: /pasword/ })
+    await assert.rejects(root.changeAccessControl(misspelt), { code: 'INVALID_ARGUMENT', message: /pasword/ })
     const reader = clientOf(loginOf('reader'))
-    await assert.rejects(reader.changeRights({ action: 'setPassword', user: 'root', password: 'mine' }), {
-      code: 'PERMISSION_DENIED',
-    })
-    await reader.changeRights({ action: 'setPassword', user: 'reader', password: 'new' })
+    await assert.rejects(
+      reader.changeAccessControl({ action: 'setPassword', user: 'root', password: 'mine' }),
+      {
+        code: 'PERMISSION_DENIED',
+      },
+    )
+    await reader.changeAccessControl({ action: 'setPassword', user: 'reader', password: 'new' })
     await assert.rejects(clientOf(loginOf('reader')).get('a/1'), { code: 'UNAUTHENTICATED' })
     assert.ok(await clientOf({ user: 'reader', password: 'new' }).get('a/1'))
   })
 
   it('apply to a token, which any node accepts until the password changes', async () => {
-    await root.changeRights({ action: 'addUser', ...loginOf('tom') })
-    await root.changeRights({ action: 'grantRole', user: 'tom', role: 'reader' })
+    await root.changeAccessControl({ action: 'addUser', ...loginOf('tom') })
+    await root.changeAccessControl({ action: 'grantRole', user: 'tom', role: 'reader' })
     const { token, expiresAtMs } = await clientOf(loginOf('tom')).issueToken({ ttlMs: 60_000 })
     assert.ok(Math.abs(expiresAtMs - Date.now() - 60_000) < 30_000)
     for (const address of cluster.addresses) {
@@ -250,11 +255,11 @@ describe('user permissions', () => {
     )
     await assert.rejects(root.issueToken({ ttlMs: 31 * 86_400_000 }), { code: 'INVALID_ARGUMENT' })
     const change = { action: 'setPassword', user: 'tom', password: 'other' } as const
-    await assert.rejects(holder.changeRights(change), /cannot change your password with a token/)
-    await root.changeRights(change)
+    await assert.rejects(holder.changeAccessControl(change), /cannot change your password with a token/)
+    await root.changeAccessControl(change)
     await assert.rejects(holder.get('a/1'), { code: 'UNAUTHENTICATED', message: /request a new token/ })
     await assert.rejects(holder.issueToken(), { code: 'UNAUTHENTICATED' })
-    await root.changeRights({ action: 'deleteUser', user: 'tom' })
+    await root.changeAccessControl({ action: 'deleteUser', user: 'tom' })
   })
 
   it('can be changed and viewed from the command line', async () => {
@@ -294,7 +299,7 @@ describe('user permissions', () => {
   })
 
   it('are shown without passwords, and only root can turn them off', async () => {
-    const { enabled, users, roles } = await root.rights()
+    const { enabled, users, roles } = await root.accessControl()
     assert.equal(enabled, true)
     assert.deepEqual(
       users.find(({ name }) => name === 'editor'),
@@ -305,10 +310,10 @@ describe('user permissions', () => {
       ['reader', 'writer'],
     )
     await assert.rejects(
-      root.changeRights({ action: 'deleteUser', user: 'root' }),
+      root.changeAccessControl({ action: 'deleteUser', user: 'root' }),
       /cannot delete the root user/,
     )
-    await root.changeRights({ action: 'disable' })
+    await root.changeAccessControl({ action: 'disable' })
     assert.ok(await clientOf(undefined).get('b'))
   })
 })

@@ -49,8 +49,8 @@ describe('for a stock gRPC client', () => {
     nodes = await Promise.all([start('n1'), start('n2')])
     await allFeatures(nodes)
     client = new BalsaClient({ endpoints: [nodes[0].clientAddress], timeoutMs: 20_000, login })
-    await client.changeRights({ action: 'addUser', ...login })
-    await client.changeRights({ action: 'enable' })
+    await client.changeAccessControl({ action: 'addUser', ...login })
+    await client.changeAccessControl({ action: 'enable' })
     for (const node of nodes) await call(node, kvMethods.Get.path, requestOf('Get'), AS_ROOT)
   })
 

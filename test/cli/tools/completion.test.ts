@@ -141,12 +141,12 @@ describe('balsa completion', () => {
 
     const login = { user: 'ada', password: 'secret-2' }
     await using ada = new BalsaClient({ endpoints: cluster.addresses, timeoutMs: 30_000, login })
-    const { users, roles } = await ada.rights({ own: true })
+    const { users, roles } = await ada.accessControl({ own: true })
     assert.deepEqual(
       [...users, ...roles].map(({ name }) => name),
       ['ada', 'app'],
     )
-    await assert.rejects(ada.rights(), { code: 'PERMISSION_DENIED' })
-    await assert.rejects(cluster.client.rights({ own: true }), { code: 'UNAUTHENTICATED' })
+    await assert.rejects(ada.accessControl(), { code: 'PERMISSION_DENIED' })
+    await assert.rejects(cluster.client.accessControl({ own: true }), { code: 'UNAUTHENTICATED' })
   })
 })

@@ -24,8 +24,8 @@ describe('a client', () => {
       { action: 'grantPermission', role: 'web', range: { key: 'w' }, read: true, write: true },
     ] as const)
       await root.changeAccessControl(change)
-    assert.deepEqual(await root.accessControl(), await root.rights())
-    await root.changeRights({ action: 'enable' })
+    assert.deepEqual(await root.accessControl(), await root.accessControl())
+    await root.changeAccessControl({ action: 'enable' })
     await using web = connect(own, { login: { user: 'web', password: 'secret' } })
     assert.ok(await web.touch('w'))
     await assert.rejects(web.touch('r'), { code: 'PERMISSION_DENIED' })

@@ -1,6 +1,6 @@
 import type { IncomingStream } from '../../../rpc/message-stream.ts'
 import { status } from '../../../rpc/status.ts'
-import { invalid, type ErrorDetail } from '../../../wire/errors/error-detail.ts'
+import { undecodable, type ErrorDetail } from '../../../wire/errors/error-detail.ts'
 import type { Holding } from '../../../wire/exchange/fast-writes.ts'
 import {
   decodeClientFrame,
@@ -74,8 +74,8 @@ export class FrameResponder implements Responder<CommandResult | ReadResponse> {
     return frame
   }
 
-  reject(id: number, { message }: WireError): void {
-    const error = invalid(message)
+  reject(id: number, cause: WireError): void {
+    const error = undecodable(cause)
     this.#host.router.observer.rejected(error)
     this.failed(error, id)
   }

@@ -1,4 +1,4 @@
-import { Level } from '../../../kv/feature-level.ts'
+import { OldLevel } from '../../../kv/old-levels.ts'
 import { type Change, leaseOf } from '../../../kv/rows/change.ts'
 import type { StateMachine } from '../../../kv/types.ts'
 import {
@@ -223,5 +223,5 @@ function timesOf(
 
 /** True while some events may exist only in the journal. */
 function needsJournal({ featureLevel, archiveAndStandby }: StateMachine): boolean {
-  return featureLevel < Level.Identity || archiveAndStandby.events.hasOlder
+  return featureLevel < OldLevel.Identity || archiveAndStandby.events.hasOlder
 }

@@ -1,4 +1,4 @@
-import { Level } from '../../../kv/feature-level.ts'
+import { OldLevel } from '../../../kv/old-levels.ts'
 import type { StateMachine } from '../../../kv/types.ts'
 import { EntryKind, type LogEntry } from '../../../raft/types.ts'
 import { readTimeOfDay, readUser } from '../../../wire/log/command.ts'
@@ -107,7 +107,7 @@ export class Journal {
       last.index = index
       return
     }
-    const held = featureLevel < Level.Identity ? events.latest : undefined
+    const held = featureLevel < OldLevel.Identity ? events.latest : undefined
     const note: Note = {
       index,
       after: this.#revision,

@@ -42,15 +42,8 @@ export function addAuth(program: Command, invocation: Invocation): void {
   const status = auth.command('status').description('show whether access control is on')
   status.action(() =>
     withClient(status, invocation, async (call) => {
-      const { enabled, tokens } = await authStatus(call)
-      const oldTokens = tokens?.oldTokens
-      const lines = [`access control is ${enabled ? 'on' : 'off'}`]
-      if (oldTokens?.accepted)
-        lines.push(
-          `tokens of the old kind, which a backup can forge, are accepted until ${new Date(oldTokens.untilMs).toISOString()}`,
-          'to end that now, run `balsa auth refuse-old-tokens`',
-        )
-      await printResult(call, { enabled, ...(oldTokens && { oldTokens }) }, ...lines)
+      const enabled = await isAuthEnabled(call)
+      await printResult(call, { enabled }, `access control is ${enabled ? 'on' : 'off'}`)
       return ExitCode.Ok
     }),
   )
@@ -67,14 +60,11 @@ export function addAuth(program: Command, invocation: Invocation): void {
 }
 
 /** Only root may read the setting, but a refusal also shows that access control is on. */
-async function authStatus({
-  client,
-  options: { timeoutMs, signal },
-}: Call): Promise<Pick<AccessControl, 'enabled' | 'tokens'>> {
+async function isAuthEnabled({ client, options: { timeoutMs, signal } }: Call): Promise<boolean> {
   try {
-    return await client.accessControl({ tokens: true, timeoutMs, signal })
+    return (await client.accessControl({ timeoutMs, signal })).enabled
   } catch (error) {
-    if (error instanceof PermissionDeniedError) return { enabled: true }
+    if (error instanceof PermissionDeniedError) return true
     throw error
   }
 }
@@ -247,7 +237,7 @@ function setChangeAction(
     const flags = command.opts<Flags>()
     const change = await changeOf(args, flags)
     await withClient(command, invocation, async (call) => {
-      await call.client.changeRights(change, { timeoutMs: call.options.timeoutMs })
+      await call.client.changeAccessControl(change, { timeoutMs: call.options.timeoutMs })
       await printResult(call, {}, 'OK')
       const { json, tls } = call.options
       if (change.action === 'enable' && tls === undefined && !json)
@@ -267,7 +257,7 @@ function setListAction(
   format: (accessControl: AccessControl) => string,
 ): void {
   const show = async (call: Call): Promise<number> => {
-    const accessControl = await call.client.rights({ timeoutMs: call.options.timeoutMs })
+    const accessControl = await call.client.accessControl({ timeoutMs: call.options.timeoutMs })
     const roles = accessControl.roles.map(({ name, permissions }) => ({
       name,
       permissions: permissions.map((each) => ({ may: formatAccess(each), keys: formatKeyRange(each) })),

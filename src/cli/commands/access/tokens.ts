@@ -48,7 +48,7 @@ export function addTokenKeys(auth: Command, invocation: Invocation): void {
       ])
       const text =
         keys.length === 0
-          ? 'No keys. Nodes create them at feature level 14, once a user has a password.'
+          ? 'No keys. Nodes create them once a user has a password.'
           : formatTable(['id', 'node', 'state', 'retired'], rows, createColors(invocation.context))
       await printTable(call, { keys }, text)
       return ExitCode.Ok
@@ -61,10 +61,6 @@ export function addTokenKeys(auth: Command, invocation: Invocation): void {
   withdraw.action((id: string) =>
     submit(withdraw, invocation, (client, options) => client.withdrawTokenKey(id, options)),
   )
-  const refuse = auth
-    .command('refuse-old-tokens')
-    .description('permanently refuse the old kind of token, which a backup can forge')
-  refuse.action(() => submit(refuse, invocation, (client, options) => client.refuseOldTokens(options)))
 }
 
 function submit(

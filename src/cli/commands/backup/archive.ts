@@ -5,7 +5,7 @@ import { UnavailableError } from '../../../common/errors.ts'
 import { formatDuration } from '../../../common/format.ts'
 import { archiveOf, isArchiveFailing } from '../../../health/progress.ts'
 import { describeArchive, summaryOf } from '../../../health/summaries.ts'
-import { ENCRYPTION_LEVEL, isMixed } from '../../../backup/encryption.ts'
+import { isMixed } from '../../../backup/encryption.ts'
 import type { Invocation } from '../../context.ts'
 import { ExitCode, UsageError } from '../../failure.ts'
 import {
@@ -24,7 +24,6 @@ import {
 } from '../../with-client.ts'
 import { addArchiveReadCommands } from './archive-read.ts'
 import { checkName, warn } from '../../mistakes.ts'
-import { levelHeldError } from '../../../client/network/refusals.ts'
 
 /**
  * Default timeout in milliseconds. Longer than the leader's own timeout for an unresponsive target, so that the
@@ -125,20 +124,19 @@ function addStatus(group: Command, invocation: Invocation): void {
   })
 }
 
-/** An older node would drop the recipients from the request, and the archive would be written in plaintext. */
+/** The feature level from which a node knows the recipients of an archive. */
+const ENCRYPTION_LEVEL = 9
+
+/** Nodes before 0.7.0 are unsupported, but one that dropped the recipients would silently write the archive in plaintext. */
 async function requireEncryptionLevel(call: Call): Promise<void> {
   const status = await statusWithLeader(call)
   // The level never decreases, so any node's report is proof.
   const level = Math.max(0, ...status.nodes.map(({ featureLevel }) => featureLevel ?? 0))
   if (level >= ENCRYPTION_LEVEL) return
   if (!status.leader) throw new UnavailableError(summaryOf(status))
-  const holders = status.nodes.flatMap(({ id, maxFeatureLevel = Infinity }) =>
-    maxFeatureLevel < ENCRYPTION_LEVEL ? (id ?? []) : [],
-  )
-  if (holders.length > 0) throw levelHeldError(ENCRYPTION_LEVEL, holders)
   throw new UnavailableError(
     `an encrypted archive requires feature level ${ENCRYPTION_LEVEL}, but the cluster is at level ${level}: ` +
-      'a node runs an older release, or has not been reachable since its upgrade. Nothing was changed',
+      'its nodes run an older release. Nothing was changed',
     { diagnosis: 'OLDER_RELEASE' },
   )
 }

@@ -221,7 +221,7 @@ function levelOf({ nodes }: ClusterStatus): number {
 /** A line about how far the cluster can be rolled back. */
 function rollbackLines(status: ClusterStatus): string[] {
   const level = levelOf(status)
-  const oldest = level === 0 ? undefined : oldestReleaseAt(level)
+  const oldest = oldestReleaseAt(level)
   return oldest === undefined
     ? []
     : [`Oldest release that can run this cluster: ${oldest} (feature level ${level}).`]

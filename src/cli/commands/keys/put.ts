@@ -79,7 +79,7 @@ export function addPut(program: Command, invocation: Invocation): void {
         )
         return report({ revision }, `OK (revision ${revision})`)
       }
-      // Older nodes support a TTL only on a single put.
+      // With a TTL, `putMany` is a transaction, which costs more than a put.
       const { revision } = await (ttlMs !== undefined && pairs.length === 1
         ? call.client.put(...pairs[0]!, { ...options, ttlMs })
         : call.client.putMany(pairs, { ...options, ...(ttlMs !== undefined && { ttlMs }) }))

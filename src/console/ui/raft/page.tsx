@@ -123,8 +123,7 @@ function Servers({
           {mayControl
             ? `Crash kills the process, so a leader's followers have to detect the failure. Stop lets a leader hand over first. If you crash or stop ${self}, this page ${addressOf(self, session) ? 'switches to another node' : 'loses its connection'}.`
             : 'In a cluster from balsa cluster start, an administrator can stop and start nodes here.'}
-          {nodes.some(({ contact }) => contact === 'silent') &&
-            ' A node with no report is hung or running an older release.'}
+          {nodes.some(({ contact }) => contact === 'silent') && ' A node with no report is hung.'}
         </p>
       </div>
     </section>
