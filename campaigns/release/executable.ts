@@ -75,12 +75,6 @@ export async function useCluster(name: string, program: Program): Promise<void> 
   )
 }
 
-/** Each copy of LevelDB's addon has a thread. The executable maps them from memory, under the same name. */
-export function levelDbCopies(maps: string): number {
-  const inodes = maps.matchAll(/ (\d+) +(\/memfd:node-addon|\S+level\S*\.node$)/gm)
-  return new Set(inodes.map(([, inode]) => inode)).size
-}
-
 /** A running node needs no file of its executable, not even for what it loads on first use. */
 export async function replaceExecutable(): Promise<void> {
   const copy = join(mkdtempSync(join(work, 'replaced-')), 'balsa')

@@ -10,7 +10,6 @@ import { until } from '../../test/support/until.ts'
 import { requireTls13, useNodeOptions, useSystemCa } from './environment.ts'
 import {
   compareStartUp,
-  levelDbCopies,
   mountObstacle,
   onReadOnlyRoot,
   replaceExecutable,
@@ -193,7 +192,6 @@ async function useNode(name: string, program: Program): Promise<void> {
     await balsa('put', 'greeting', 'hello')
     assert.equal(await balsa('lock', 'report', '--', 'sh', '-c', 'echo my turn'), 'my turn\n')
     for (const path of ['console', 'metrics']) assert.ok((await fetch(`http://${client}/${path}`)).ok, path)
-    assert.equal(levelDbCopies(readFileSync(`/proc/${nodes[0]!.pid}/maps`, 'utf8')), 2, node.output)
     await balsa('backup', `${name}.balsa`)
     node.child.kill('SIGKILL')
   }

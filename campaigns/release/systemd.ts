@@ -3,7 +3,6 @@ import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { boot, type BootedMachine } from './boot.ts'
-import { levelDbCopies } from './executable.ts'
 import { DEBIAN_PACKAGE, executable, installPackage, ROOT, run, statusWhen } from './machine.ts'
 import { RELEASE_0_3 } from './previous.ts'
 
@@ -37,7 +36,7 @@ export async function runExecutable(usr: string): Promise<void> {
   )
   configure(read('node.json'))
   await sh('systemctl enable --now balsa')
-  assert.equal(levelDbCopies(await sh(`cat /proc/${await serving()}/maps`)), 2)
+  await serving()
   await balsa('put', 'greeting', 'hello')
   await sh('systemctl stop balsa')
   assert.equal(await property('Result'), 'success')

@@ -4,8 +4,8 @@ import { readFileSync } from 'node:fs'
 import { basename, dirname, join, relative } from 'node:path'
 import { build, type BuildOptions, type Plugin } from 'esbuild'
 
-/** These stay files, with their dependencies. LevelDB finds its addons by path, and the bundles share commander. */
-const KEPT_PACKAGES = ['level', 'second-level', 'commander']
+/** These stay files, with their dependencies. LevelDB finds its addon by path, and the bundles share commander. */
+const KEPT_PACKAGES = ['level', 'commander']
 
 /** The entry point, and the module that it loads before the program. */
 const FIRST_MODULES = ['dist/cli/main.js', 'dist/workarounds/descriptors.js']

@@ -1,5 +1,5 @@
 // The entry point of the single executable. Node.js mounts the program's files beside it, in memory and read-only, and
-// loads LevelDB's addons from there too. Everything then runs as it does from the npm package.
+// loads LevelDB's addon from there too. Everything then runs as it does from the npm package.
 import { acceptedOptions, applyNetworkOptions, HEAVY_COMMANDS } from './node-options.ts'
 
 const args = process.argv.slice(2)

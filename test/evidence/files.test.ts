@@ -1,6 +1,6 @@
 // These places have no row, because they remove only a name that the same process has just created exclusively, or one
 // that the user has given: `job.ts`, `backup-file.ts`, `keygen.ts`, `chaos.ts`, `check.ts`, `shell.ts`, `certs renew`
-// and `revoke`, `cluster remove`, `scratch.ts`, `withState`, `second-leveldb.ts`, the archive's probe and the test host.
+// and `revoke`, `cluster remove`, `scratch.ts`, `withState`, the archive's probe and the test host.
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'

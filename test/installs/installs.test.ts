@@ -90,7 +90,7 @@ describe('the packages', { ...needs('posix', REGISTRY), concurrency: 3 }, () => 
           run(clone, tool.path, 'run', name, ...(tool === npm12 ? ['--'] : []), arg)
         rmSync(join(clone, 'node_modules'), { recursive: true, force: true })
         assert.match(await script('start', '--help'), /--base-port/)
-        assert.match(await script('test', 'test/workarounds/second-leveldb.test.ts'), /[1-9]\d* passed/)
+        assert.match(await script('test', 'test/storage/drive-cache.test.ts'), /[1-9]\d* passed/)
         assert.equal(await run(clone, 'git', 'status', '--porcelain'), '')
       })
     }

@@ -18,7 +18,7 @@ describe('the drive cache', needs('posix'), () => {
       ['darwin', 2],
     ] as const) {
       const location = join(temporaryDirectory(), 'db')
-      const database = await LevelDatabase.open(location, OPTIONS, false, platform)
+      const database = await LevelDatabase.open(location, OPTIONS, platform)
       for (const isSynced of [true, false, true])
         await database.batch().put(Buffer.from('a'), Buffer.from('b')).write({ sync: isSynced })
       await database.close()

@@ -61,14 +61,6 @@ describe('NodeDisk', () => {
     },
   )
 
-  it('has two copies of the same LevelDB version', async () => {
-    const versionOf = async (copy: string): Promise<unknown> => {
-      const file = join(import.meta.dirname, '../../node_modules', copy, 'package.json')
-      return (JSON.parse(await readFile(file, 'utf8')) as { version: unknown }).version
-    }
-    assert.equal(await versionOf('second-level'), await versionOf('classic-level'))
-  })
-
   it('creates no directory for a missing database', async () => {
     const disk = await NodeDisk.open(newPath())
     await assert.rejects(disk.openDatabase('log', { ...OPTIONS, createIfMissing: false }), DamagedDataError)

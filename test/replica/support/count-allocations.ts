@@ -29,8 +29,7 @@ export class AllocationCounter {
       this.#wrap(globalThis, type.name)
     }
     const require = createRequire(import.meta.url)
-    for (const library of ['classic-level', 'second-level'])
-      for (const name of LEVELDB_READS) this.#wrap(require(`${library}/binding.js`) as object, name)
+    for (const name of LEVELDB_READS) this.#wrap(require('classic-level/binding.js') as object, name)
   }
 
   stop(): Allocations {
