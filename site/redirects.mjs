@@ -8,6 +8,7 @@ export const REDIRECTS = {
   'follow.md': 'standby.md',
   'kubernetes-recovery.md': 'kubernetes.md#recovery',
   'leases.md': 'leases-and-locks.md#leases',
+  'older-releases.md': 'upgrade.md#data-from-before-070',
   'releases.md': 'install.md#a-releases-files',
   'self-repair.md': 'members.md#self-repair',
   'several-hosts.md': 'deploy.md',

@@ -33,7 +33,7 @@ export interface Peer extends PeerIdentity, Greeting {}
 export interface ForeignNode extends Pick<PeerIdentity, 'id' | 'clientAddress'> {
   /** The same as this node's if only their lineages differ. */
   readonly clusterId: Uint8Array
-  /** Undefined if it has not reported one, like nodes up to release 0.6.0. */
+  /** Undefined if it has not reported one. A node of another cluster may run any release. */
   readonly clusterName?: string | undefined
   /** True if it knows a leader and is connected to a majority. */
   readonly inMajority: boolean

@@ -4,7 +4,6 @@ import { join, posix } from 'node:path'
 import { describe, it } from 'node:test'
 import { Command } from 'commander'
 import { addGlobalOptions } from '../../src/cli/global-options.ts'
-import { Level } from '../../src/wire/feature-level.ts'
 import { projectFiles } from '../support/project-files.ts'
 import { linksOf } from './links.ts'
 
@@ -76,20 +75,14 @@ describe('the manual', () => {
   })
 
   it('has the rules for feature levels only on the pages on upgrading', () => {
-    // The reference is generated from the .proto files, which state the level of each field.
-    const exempt = ['CHANGELOG.md', 'docs/api-reference.md', 'docs/upgrade.md', 'docs/older-releases.md']
+    const exempt = ['CHANGELOG.md', 'docs/upgrade.md']
     const pages = PAGES.filter((page) => !exempt.includes(page))
     assert.deepEqual(matchesOf(NUMBERED_LEVEL, pages), [])
   })
 
-  it('describes every feature level there', () => {
-    const rows = sectionOf('docs/older-releases.md', 'Feature levels').matchAll(/^\| +(\d+) \|/gm)
-    assert.deepEqual([Level.First, ...Array.from(rows, ([, level]) => Number(level))], Object.values(Level))
-  })
-
   it('names older releases only on the pages on upgrading', () => {
     const { version } = JSON.parse(textOf('package.json')) as { version: string }
-    const named = matchesOf(RELEASE, manualWithout('upgrade', 'older-releases'))
+    const named = matchesOf(RELEASE, manualWithout('upgrade'))
     assert.deepEqual(
       named.filter((match) => !match.endsWith(` ${version}`)),
       [],

@@ -49,8 +49,7 @@ export interface RangeQuery extends KeyRange {
    */
   readonly changes: boolean
   /**
-   * Omits the readers of a shared lock that were created before `maxCreateRevision`. Transactions and nodes before 0.7.0
-   * ignore it.
+   * Omits the readers of a shared lock that were created before `maxCreateRevision`. Transactions ignore it.
    */
   readonly omitsReaders?: boolean | undefined
 }

@@ -73,7 +73,6 @@ export interface Hello {
   readonly holdsLevel?: boolean | undefined
   /** True if a restore created its data directory. */
   readonly restored?: boolean | undefined
-  /** Undefined up to release 0.6.0. */
   readonly clusterName?: string | undefined
 }
 
