@@ -95,7 +95,7 @@ describe('docs/client-reference.md, compared with the types,', () => {
   it('lists every field of conditions and operations', () => {
     const code = ['Ranges', 'Transactions'].flatMap((heading) => sectionOf(heading).match(/`[^`\n]+`/g) ?? [])
     const words = new Set(code.join().match(/\w+/g))
-    const fields = ['If', 'AnyOperation'].map(exported).flatMap(membersOf)
+    const fields = ['If', 'Operation'].map(exported).flatMap(membersOf)
     assert.deepEqual(
       fields.filter((field) => !words.has(field)),
       [],

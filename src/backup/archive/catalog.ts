@@ -39,7 +39,7 @@ export function baseName(revision: number, timeMs: number, random: Uint8Array, e
   return `base-${zeroPad(revision, 16)}-${uniqueSuffix(timeMs, random)}.${encrypted ? 'enc' : 'gz'}`
 }
 
-/** Encrypted bases have their own suffix, so that older releases ignore them instead of reporting damage. */
+/** Encrypted bases have their own suffix. */
 export function isEncrypted({ name }: Base): boolean {
   return name.endsWith('.enc')
 }

@@ -232,7 +232,6 @@ export class OlderCopies {
  */
 export function isOlderCopy(starts: readonly Start[], known: Start): boolean {
   const newest = starts.at(-1)
-  // Earlier builds record no starts, so nothing is known about their directories.
   if (newest === undefined) return false
   if (newest.count < known.count) return true
   const same = starts.find(({ count }) => count === known.count)

@@ -61,9 +61,7 @@ export interface StatusResponse {
   readonly maxFeatureLevel?: number | undefined
   /** Null if the disk's status could not be read. */
   readonly disk: DiskStatus | null
-  /** Null if the node predates this field. */
   readonly cache: CacheStatus | null
-  /** Null if the node predates this field. */
   readonly fastWrites: FastWritesStatus | null
   /** Null if the archive is off. */
   readonly archive: ArchiveStatus | null
@@ -71,19 +69,18 @@ export interface StatusResponse {
   readonly follow: FollowStatus | null
   /** One for each port with TLS. */
   readonly certificates: readonly CertificateStatus[]
-  /** Oldest first. Empty if the node has just started, or predates this field. */
+  /** Oldest first. Empty if the node has just started. */
   readonly activity: readonly NodeActivity[]
   /** Only with self-repair. */
   readonly voters?: VotersStatus | undefined
   readonly rivals: readonly RivalStatus[]
-  /** The most serious first. Empty if the node is healthy, or predates this field. */
+  /** The most serious first. Empty if the node is healthy. */
   readonly conditions: readonly ConditionStatus[]
   readonly memoryUse: readonly MemoryPartStatus[]
   /** Undefined if unknown. */
   readonly memoryLimit?: { readonly bytes: number; readonly source: string } | undefined
-  /** Undefined if the node predates this field. */
   readonly peerTransport?: string | undefined
-  /** Undefined unless it was requested, or if the node predates this field. */
+  /** Undefined unless it was requested. */
   readonly survey?: PeerSurvey | undefined
 }
 
@@ -157,7 +154,6 @@ export interface DiskStatus {
   readonly totalBytes: number
   readonly lowOnSpace: boolean
   readonly checkpointAgeMs: number
-  /** Null if the node predates this field. */
   readonly stateSpace: StateSpace | null
   readonly freeInodes?: number | undefined
 }

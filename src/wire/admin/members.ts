@@ -50,11 +50,11 @@ export interface MembersResponse {
   readonly clusterId: Uint8Array
   readonly clusterName: string
   readonly members: readonly MemberStatus[]
-  /** The leader's `Lineage.encoded`. Undefined if it predates this field. */
+  /** The leader's `Lineage.encoded`. */
   readonly lineage?: Uint8Array | undefined
-  /** The log index of the configuration. Undefined if the leader predates this field. */
+  /** The log index of the configuration. */
   readonly configurationIndex?: number | undefined
-  /** True while a change is in progress, which may still be lost. Undefined if the leader predates this field. */
+  /** True while a change is in progress, which may still be lost. */
   readonly isChanging?: boolean | undefined
 }
 
