@@ -15,6 +15,7 @@ import { LEASE_READS } from './table/lease-reads.ts'
 import { LEASES } from './table/leases.ts'
 import { MEMBERS } from './table/members.ts'
 import { MEMORY } from './table/memory.ts'
+import { OLD_RULES } from './table/old-rules.ts'
 import { READING } from './table/reading.ts'
 import { READS } from './table/reads.ts'
 import { RECOVERY } from './table/recovery.ts'
@@ -63,5 +64,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...TOKENS,
   ...SERVING,
   ...RECOVERY,
+  ...OLD_RULES,
   ...GUARDS,
 ]
