@@ -21,7 +21,7 @@ export default defineConfig({
   plugins: ['typescript'],
   jsPlugins: ['./scripts/checks/lint-plugin.ts'],
   options: { typeAware: true, reportUnusedDisableDirectives: 'error' },
-  ignorePatterns: ['test/recorded/releases/*/*.mts', '.dependency-cruiser.mjs'],
+  ignorePatterns: ['.dependency-cruiser.mjs'],
   categories: { correctness: 'error' },
   rules: {
     ...all(['eqeqeq', 'no-array-constructor', 'no-console', 'no-duplicate-imports', 'no-var'], 'error'),
