@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { programFiles } from '../../scripts/release/contents.mjs'
 import { COMMANDS } from '../../src/cli/program.ts'
 import { DEBIAN_PACKAGE, installPackage, RELEASE, run, version, work } from './machine.ts'
-import { buildPrevious, type Release } from './previous.ts'
+import { PREVIOUS } from './previous.ts'
 
 /** The version of the unrelated package named balsa in Debian 12. */
 const MAIL_CLIENT = '2.6.4-2'
@@ -52,29 +52,26 @@ export async function checkIntegration(): Promise<void> {
 }
 
 /**
- * An earlier release's program and unit in this release's layout, which is much quicker than building that release.
+ * The previous release's program and unit in this release's layout, which is much quicker than building that release.
  *
- * @param built a build of it. Default: it is built from Git.
+ * @param tree a build of it
  */
-export async function previousPackage(release: Release, built?: string): Promise<string> {
-  const contents = join(work, `package-${release.commit}`)
+export async function previousPackage(tree: string): Promise<string> {
+  const contents = join(work, 'previous-package')
   if (existsSync(`${contents}.deb`)) return `${contents}.deb`
-  const tree = built ?? (await buildPrevious(work, release))
   const program = join(contents, 'usr/lib/balsa')
   await run(['dpkg-deb', '--extract', DEBIAN_PACKAGE, contents])
   rmSync(join(contents, 'etc'), { recursive: true })
   for (const part of ['dist', 'protos', 'node_modules']) rmSync(join(program, part), { recursive: true })
   for (const file of programFiles(tree, 'x64')) cpSync(join(tree, file), join(program, file))
-  // Releases up to 0.4.0 load the installed copy.
-  const grpc = 'node_modules/@grpc/grpc-js'
-  cpSync(join(tree, grpc), join(program, grpc), { recursive: true })
   const unit = readFileSync(join(tree, 'deploy/systemd/balsa.service'), 'utf8')
   writeFileSync(
     join(contents, 'usr/lib/systemd/system/balsa.service'),
     unit.replace(/(?<=^ExecStart=).*(?= serve)/m, '/usr/bin/balsa'),
   )
   writeFileSync(join(contents, 'usr/bin/balsa'), PREVIOUS_COMMAND)
-  return buildPackage(contents, release.debianVersion)
+  // The tilde sorts it before this build, even while that has the same version.
+  return buildPackage(contents, `${PREVIOUS.debianVersion}~`)
 }
 
 /** Builds a package with no maintainer scripts. */

@@ -20,6 +20,7 @@ import { imageObstacle, isImage, startEngine, useImage } from './image.ts'
 import {
   Background,
   BARE,
+  DEBIAN_PACKAGE,
   executable,
   installPackage,
   type Program,
@@ -31,10 +32,11 @@ import {
   work,
 } from './machine.ts'
 import { bootObstacle } from './boot.ts'
+import { buildOf } from './cluster.ts'
 import { checkIntegration, lint, previousPackage } from './debian.ts'
 import { replacePackage, runExecutable, runPackage, verifyUnit } from './systemd.ts'
-import { buildPrevious, PREVIOUS, RELEASE_0_3 } from './previous.ts'
-import { upgrade } from './upgrade.ts'
+import { buildPrevious, PREVIOUS, UNSUPPORTED } from './previous.ts'
+import { rollBackAfterRotation, rollBackBeforeRotation, upgrade, upgradeUnsupported } from './upgrade.ts'
 
 const ARM_LIBRARIES = '/usr/aarch64-linux-gnu'
 
@@ -130,14 +132,41 @@ const STEPS: readonly Step[] = [
   {
     name: 'deb-replace',
     title: 'an upgrade and a downgrade under systemd',
-    run: async () => replacePackage(flags.usr, await previousPackage(RELEASE_0_3)),
+    run: async () => replacePackage(flags.usr, await previousPackage(await previousTree())),
     obstacle: bootObstacle,
+  },
+  {
+    name: 'deb-upgrade',
+    title: 'an upgrade and a rollback of the Debian package, under writes, locks, jobs and crashes',
+    run: async () => {
+      const tree = await previousTree()
+      await upgrade(buildOf(tree, await previousPackage(tree)), buildOf(ROOT, DEBIAN_PACKAGE))
+    },
   },
   { name: 'image', title: 'the image', run: useImage, obstacle: imageObstacle },
   {
     name: 'upgrade',
-    title: 'an upgrade and a rollback of the Debian package, under writes, locks, jobs and crashes',
-    run: async () => upgrade(flags.old ?? (await buildPrevious(work))),
+    title: 'an upgrade and a rollback of this clone, under writes, locks, jobs and crashes',
+    run: async () => upgrade(buildOf(await previousTree()), buildOf(ROOT)),
+  },
+  {
+    name: 'rollback-new',
+    title: 'a rollback of a cluster that this clone created, before its log rotates',
+    run: async () => rollBackBeforeRotation(buildOf(await previousTree()), buildOf(ROOT)),
+  },
+  {
+    name: 'rollback-rotated',
+    title: 'a rollback of a cluster that this clone created, after its log has rotated',
+    run: async () => rollBackAfterRotation(buildOf(await previousTree()), buildOf(ROOT)),
+  },
+  {
+    name: 'upgrade-too-old',
+    title: 'a rolling upgrade from an unsupported release loses no write, and says what to do',
+    run: async () =>
+      upgradeUnsupported(
+        buildOf(flags.unsupported ?? (await buildPrevious(work, UNSUPPORTED))),
+        buildOf(ROOT),
+      ),
   },
   {
     name: 'arm64-node',
@@ -155,10 +184,18 @@ const STEPS: readonly Step[] = [
 
 const command = new Command('npm run campaign -- release')
   .description('Builds a release twice, and uses its files with no Node.js on the PATH. Needs Linux on x64.')
-  .option('--only <steps>', 'run these steps, separated by commas; without build, they use release/ as it is')
+  .option(
+    '--only <steps>',
+    'run these steps, separated by commas; without build, they use release/ as it is, and upgrade* and rollback* need none',
+  )
   .option('--built', 'use the release directory as it is')
   .option('--old <directory>', `a built tree of ${PREVIOUS.commit} (default: build it from Git)`, (path) =>
     resolve(path),
+  )
+  .option(
+    '--unsupported <directory>',
+    `a built tree of ${UNSUPPORTED.commit} (default: build it from Git)`,
+    (path) => resolve(path),
   )
   .option(
     '--baseline <program>',
@@ -173,11 +210,15 @@ const command = new Command('npm run campaign -- release')
   )
   .addHelpText(
     'after',
-    `\nSteps:\n${STEPS.map(({ name, title }) => `  ${name.padEnd(16)}${title}`).join('\n')}`,
+    `\nSteps:\n${STEPS.map(({ name, title }) => `  ${name.padEnd(18)}${title}`).join('\n')}`,
   )
 const flags = command
   .parse()
-  .opts<{ only?: string; built?: true; old?: string; baseline?: string; usr: string }>()
+  .opts<{ only?: string; built?: true; old?: string; unsupported?: string; baseline?: string; usr: string }>()
+
+async function previousTree(): Promise<string> {
+  return (flags.old ??= await buildPrevious(work))
+}
 
 /** A node that stores, locks, serves its console and metrics, makes a backup, and has its data after `kill -9`. */
 async function useNode(name: string, program: Program): Promise<void> {

@@ -1,21 +1,15 @@
 import { join } from 'node:path'
 import { INSTALL_MS, run } from '../../test/support/programs.ts'
 
-export interface Release {
-  readonly debianVersion: string
-  readonly commit: string
-  readonly level: number
-}
+export const PREVIOUS = Object.freeze({ debianVersion: '1:0.7.0', commit: 'de513933', level: 18 })
 
-export const PREVIOUS: Release = { debianVersion: '1:0.7.0', commit: 'de513933', level: 18 }
-
-/** Its nodes crash if their files are replaced, so the Debian package's scripts treat it specially. */
-export const RELEASE_0_3: Release = { debianVersion: '0.3.0', commit: 'c1ab673b', level: 11 }
+/** 0.6.0, the newest release that may not run beside this one. */
+export const UNSUPPORTED = Object.freeze({ commit: 'e195fd7c' })
 
 /** Builds an earlier release from Git, in a subdirectory of `dir`, and returns that. */
 export async function buildPrevious(
   dir: string,
-  { commit }: Pick<Release, 'commit'> = PREVIOUS,
+  { commit }: { readonly commit: string } = PREVIOUS,
 ): Promise<string> {
   const tree = join(dir, commit)
   const root = join(import.meta.dirname, '..', '..')

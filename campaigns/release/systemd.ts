@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { boot, type BootedMachine } from './boot.ts'
 import { DEBIAN_PACKAGE, executable, installPackage, ROOT, run, statusWhen } from './machine.ts'
-import { RELEASE_0_3 } from './previous.ts'
+import { PREVIOUS } from './previous.ts'
 
 const ENABLED_LINK = '/etc/systemd/system/multi-user.target.wants/balsa.service'
 
@@ -92,35 +92,27 @@ export async function runPackage(usr: string): Promise<void> {
   assert.doesNotMatch(await sh('cat /run/balsa.log'), /"level":"(warn|error|fatal)"|^balsa:/m)
 }
 
-/** Upgrades from the package of 0.3.0, and goes back to it. */
+/** Upgrades from the previous release's package, and goes back to it. */
 export async function replacePackage(usr: string, oldPackage: string): Promise<void> {
   await using machine = await boot(usr)
   const { sh, dpkg, balsa, property, configure, serving } = operatorOf(machine)
   machine.write('old.deb', readFileSync(oldPackage))
   machine.write('new.deb', readFileSync(DEBIAN_PACKAGE))
   await dpkg('--install /old.deb')
-  configure(await sh('cat /usr/share/doc/balsa/node.json'))
+  configure(await sh('cat /usr/share/balsa/node.json'))
   await sh('systemctl enable --now balsa')
   const old = await serving()
   await balsa('put', 'greeting', 'hello')
 
-  await assert.rejects(dpkg('--install /new.deb'), { stdout: /Stop the node: systemctl stop balsa/ })
-  assert.equal(
-    await sh("dpkg-query -Wf '${Status} ${Version}' balsa"),
-    `install ok installed ${RELEASE_0_3.debianVersion}`,
-  )
-  assert.equal(await dpkg('--verify balsa'), '')
-  assert.equal(await serving(), old)
-
-  await sh('systemctl stop balsa')
-  await dpkg('--install /new.deb')
-  assert.deepEqual([await property('UnitFileState'), await property('ActiveState')], ['enabled', 'inactive'])
+  assert.match(await dpkg('--install /new.deb'), /no node was started or restarted/)
+  assert.equal(await property('UnitFileState'), 'enabled')
   assert.match(await property('Documentation'), /man:balsa/)
-  machine.write('etc/balsa/environment', `BALSA_MAX_FEATURE_LEVEL=${RELEASE_0_3.level}\n`)
-  await sh('systemctl start balsa')
-  const upgraded = await serving()
+  assert.equal(await serving(), old)
+  machine.write('etc/balsa/environment', `BALSA_MAX_FEATURE_LEVEL=${PREVIOUS.level}\n`)
+  await sh('systemctl restart balsa')
+  const upgraded = await serving(old)
 
-  assert.match(await dpkg('--install /old.deb'), /feature level[^]*apt-mark hold/)
+  assert.match(await dpkg('--install /old.deb'), /going back to[^]*feature level/)
   assert.equal(await property('Documentation'), '')
   assert.equal(await serving(), upgraded)
   await sh('rm /etc/balsa/environment && systemctl restart balsa')

@@ -98,15 +98,13 @@ function documentation(maintainer, date) {
 
  -- ${maintainer}  ${date.toUTCString().replace('GMT', '+0000')}
 `
-  const example = read('deploy/systemd/node.json')
   return [
     ['usr/share/man/man1/balsa.1.gz', gzipSync(manual, { level: 9 })],
     ['usr/share/doc/balsa/changelog.gz', gzipSync(changelog, { level: 9 })],
     ['usr/share/doc/balsa/NEWS.gz', gzipSync(read('CHANGELOG.md'), { level: 9 })],
     ['usr/share/doc/balsa/copyright', `Copyright ${date.getUTCFullYear()} The Balsa authors\n\n${LICENSES}`],
-    // Minimal systems leave out /usr/share/doc, but scripts written for 0.3.0 copy the example from there.
-    ['usr/share/balsa/node.json', example],
-    ['usr/share/doc/balsa/node.json', example],
+    // Minimal systems leave out /usr/share/doc.
+    ['usr/share/balsa/node.json', read('deploy/systemd/node.json')],
   ]
 }
 
