@@ -16,8 +16,8 @@ export function configFor(directory: string): NodeConfig {
 }
 
 /**
- * - `single`: a log in one database.
- * - `segments`: a log that has outgrown that database, and several small segments.
+ * - `single`: a log before its first rotation.
+ * - `segments`: a log that has outgrown its first database, and has several small segments.
  * - `large`: like a large store, which has summaries and tables that contain only rows.
  */
 export type Layout = 'single' | 'segments' | 'large'

@@ -42,8 +42,8 @@ export async function makeImage(
   const rng = Rng.of(seed, 'content')
   let last: LogPosition = LOG_START
   for (let start = 1; start <= starts; start++) {
-    const loaded = await load(work, layout)
-    if (layout === 'segments' && start === 3) await loaded.directory.useSegments!()
+    // The first two starts fill the database that every log starts in.
+    const loaded = await load(work, layout === 'segments' && start < 3 ? 'single' : layout)
     await loaded.directory.starts.recordStart(loaded.directory.logStore.batchNumber)
     await loaded.directory.crashes?.reset()
     await replay(loaded)

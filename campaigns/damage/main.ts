@@ -28,7 +28,7 @@ const program = new Command('npm run campaign -- damage')
   .option('--seed <seed>', 'random seed, to replay a run', parseInteger, 1)
   .option('--only <number>', 'run only this corruption', parseInteger)
   .option('--large', 'damage a store that verifies its values only after it has started')
-  .addOption(new Option('--segments', 'damage a directory whose log has segments').conflicts('large'))
+  .addOption(new Option('--segments', 'damage a directory whose log has rotated').conflicts('large'))
   .option('--verbose', 'print every outcome')
 const { count, seed, only, large, segments, verbose } = program.parse().opts<Flags>()
 const layout = large ? 'large' : segments ? 'segments' : 'single'

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { runBalsa } from '../../bench/command.ts'
-import { Level } from '../../src/kv/feature-level.ts'
+import { DIRECTORY_WITHOUT_SEGMENTS, inspectIdentity, writeIdentity } from '../../src/storage/identity.ts'
+import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { type Answers, recorded, unpackDirectory } from '../../test/recorded/recording.ts'
 import { balsa } from '../../test/cli/support/balsa.ts'
 import type { Flags } from '../../test/support/cluster.ts'
@@ -12,7 +13,6 @@ import { aim, ANY_CALL, type Scenario, type ScenarioRun } from './scenario.ts'
 
 const LARGE_VALUE_BYTES = 48 * 1024
 const SMALL_SEGMENTS: Flags = { '--memory': '256MiB' }
-const NO_SEGMENTS: Flags = { '--max-feature-level': `${Level.Segments - 1}` }
 
 /** The cut of one round: what it was aimed at, and the machines that lose power. */
 type Cut = readonly [aim: string, machines: readonly Machine[]]
@@ -166,27 +166,36 @@ const duringMigration: Scenario = async (run) => {
   }
 }
 
-/** Raises the feature level under load, and aims at the new format, the first rotation, and the old log's removal. */
-const duringSwitchToSegments: Scenario = async (run) => {
+/** Starts a directory of format 3 under load, and aims at its new number, the first rotation, or the emptying of `log/`. */
+const duringFirstRotation: Scenario = async (run) => {
   const { rng, type } = run
   for (let cut = 0; cut < run.cuts; cut++) {
     await using rack = await Rack.create(type, 1)
-    const [{ node, tracer }] = rack.machines as [Machine]
-    rack.flags = { ...SMALL_SEGMENTS, ...NO_SEGMENTS }
+    const [{ dataDir, disk, node, tracer }] = rack.machines as [Machine]
+    // A trim would rotate the log.
+    rack.flags = { '--log-keep-bytes': '64MiB' }
     rack.powerOn()
     await rack.untilReady()
-    await rack.startWriting(LARGE_VALUE_BYTES)
+    await rack.startWriting(4096)
     await node.kill()
+    assert.ok(!readdirSync(dataDir).includes('segments'), 'the log has rotated too early')
+    const files = await NodeDisk.open(dataDir)
+    await writeIdentity(files, {
+      ...(await inspectIdentity(files)),
+      formatVersion: DIRECTORY_WITHOUT_SEGMENTS,
+    })
+    disk.sync()
     rack.flags = SMALL_SEGMENTS
-    const converting = aim(tracer, /\/identity/, 1, rng)
+    const aims = [
+      () => aim(tracer, /\/identity/, 2, rng),
+      () => aim(tracer, /\/identity/, 1, rng).then(() => aim(tracer, ANY_CALL, 4, rng)),
+      () => aim(tracer, /\/log-1\b|\/segments/, 16, rng),
+      // Opening `log/` touches the same files.
+      () => aim(tracer, /\/segments/, 1, rng).then(() => aim(tracer, /\/log\/(\d+\.ldb|MANIFEST)/, 2, rng)),
+    ]
+    const hit = aims[cut % aims.length]!()
     rack.powerOn()
-    await converting
-    const [pattern, maxNth] = rng.pick<[RegExp, number]>([
-      [ANY_CALL, 4],
-      [/\/log-1\b|\/segments/, 16],
-      [/\/log\/(\d+\.ldb|MANIFEST)/, 2],
-    ])
-    const call = await aim(tracer, pattern, maxNth, rng)
+    const call = await hit
     await rack.cut(rack.machines)
     run.counted(call)
     rack.powerOn()
@@ -207,14 +216,7 @@ export const NODE_SCENARIOS: Readonly<Record<string, Scenario>> = {
     SMALL_SEGMENTS,
   ),
   trimming: during(/unlink.*\/log-\d+\/(CURRENT|LOCK|LOG|\d+\.log)/, 4, LARGE_VALUE_BYTES, SMALL_SEGMENTS),
-  // LevelDB writes tables and removes files once the log's own write buffer is full.
-  'trimming without segments': during(
-    /\/log\/(\d+\.ldb|MANIFEST)|unlink.*\/log\//,
-    4,
-    LARGE_VALUE_BYTES,
-    NO_SEGMENTS,
-  ),
-  'switch to segments': duringSwitchToSegments,
+  'first rotation': duringFirstRotation,
   'sending snapshots': duringSnapshot('sender'),
   'installing snapshots': duringSnapshot('receiver'),
   'self-repair': duringSelfRepair,
