@@ -3,15 +3,13 @@ import { join } from 'node:path'
 import { PREVIOUS } from '../release/previous.ts'
 import { type Lab, ROOT } from './lab.ts'
 
-/** The last release without a chart. */
-export const OLD_RELEASE = '0a3e9326'
 /** The latest release, whose chart is upgraded. */
 export const CHART_RELEASE = PREVIOUS.commit
 
 export interface ImageOptions {
   /** Build with the Dockerfile, instead of packing the tree's build. */
   readonly dockerfile: boolean
-  /** A built tree of `OLD_RELEASE`. */
+  /** A built tree of `CHART_RELEASE`. */
   readonly old?: string
 }
 
@@ -21,13 +19,9 @@ export function loadCurrentImage(lab: Lab, options: ImageOptions): Promise<strin
   return load(lab, ROOT, `dev-${sources.slice(0, 8)}`, options)
 }
 
-/** Loads an image of a release, and returns its tag and its source tree. */
-export async function loadRelease(
-  lab: Lab,
-  release: string,
-  options: ImageOptions,
-): Promise<{ tag: string; tree: string }> {
-  const given = release === OLD_RELEASE ? options.old : undefined
+/** Loads an image of `CHART_RELEASE`, and returns its tag and its source tree. */
+export async function loadRelease(lab: Lab, options: ImageOptions): Promise<{ tag: string; tree: string }> {
+  const [release, given] = [CHART_RELEASE, options.old]
   const tree = given ?? join(lab.directory, release)
   if (given === undefined && !existsSync(join(tree, 'dist'))) {
     lab.print(`extracting and building release ${release}`)
@@ -39,12 +33,12 @@ export async function loadRelease(
   return { tag: await load(lab, tree, release, options), tree }
 }
 
-/** Why a release is unavailable, or an empty string. */
-export async function releaseObstacle(lab: Lab, release: string, options: ImageOptions): Promise<string> {
-  if (release === OLD_RELEASE && options.old !== undefined) return ''
-  return lab.run('git', ['cat-file', '-e', `${release}^{commit}`]).then(
+/** Why `CHART_RELEASE` is unavailable, or an empty string. */
+export async function releaseObstacle(lab: Lab, options: ImageOptions): Promise<string> {
+  if (options.old !== undefined) return ''
+  return lab.run('git', ['cat-file', '-e', `${CHART_RELEASE}^{commit}`]).then(
     () => '',
-    () => `commit ${release} is not in this clone; fetch it`,
+    () => `commit ${CHART_RELEASE} is not in this clone; fetch it`,
   )
 }
 

@@ -179,15 +179,15 @@ export class Installation {
    * Starts client.ts with the library of the given image.
    * @param audience of the service account token with which it logs in
    */
-  async startClient(tag: string, tls: boolean, audience?: string): Promise<void> {
+  async startClient(tag: string, audience?: string): Promise<void> {
     const serviceAccountToken = { audience, path: 'token', expirationSeconds: TOKEN_SECONDS }
     const volumes = [
-      ...(tls ? [{ name: 'tls', secret: { secretName: 'balsa-tls' } }] : []),
+      { name: 'tls', secret: { secretName: 'balsa-tls' } },
       ...(audience ? [{ name: 'login', projected: { sources: [{ serviceAccountToken }] } }] : []),
     ]
     const options: ClientOptions = {
       endpoints: podNames(3).map((name) => `${name}.balsa-peers.${this.namespace}.svc:7001`),
-      ...(tls && { tls: { ca: '/tls/ca.crt' } }),
+      tls: { ca: '/tls/ca.crt' },
       ...(audience && { login: { tokenFile: '/login/token' } }),
     }
     const program = readFileSync(join(import.meta.dirname, 'client.ts'), 'utf8')

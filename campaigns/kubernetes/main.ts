@@ -26,7 +26,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { Command } from 'commander'
-import { type ImageOptions, loadCurrentImage, OLD_RELEASE, releaseObstacle } from './images.ts'
+import { CHART_RELEASE, type ImageOptions, loadCurrentImage, releaseObstacle } from './images.ts'
 import { Installation } from './installation.ts'
 import { Lab } from './lab.ts'
 import { type Step, STEPS } from './steps.ts'
@@ -43,7 +43,7 @@ const program = new Command('npm run campaign -- kubernetes')
     (path) => resolve(path),
   )
   .option('--dockerfile', 'build the images with the Dockerfile, which takes minutes longer', false)
-  .option('--old <directory>', `a built tree of ${OLD_RELEASE} (default: build it from Git)`, (path) =>
+  .option('--old <directory>', `a built tree of ${CHART_RELEASE} (default: build it from Git)`, (path) =>
     resolve(path),
   )
   .addHelpText(
@@ -77,7 +77,7 @@ function fail(what: string, error: unknown): void {
 
 /** Returns whether later steps can use the shared installation. */
 async function runStep(step: Step, tag: string): Promise<boolean> {
-  const obstacle = step.release && (await releaseObstacle(lab, step.release, flags))
+  const obstacle = step.needsRelease && (await releaseObstacle(lab, flags))
   if (obstacle) {
     skip(step.name, obstacle)
     return true

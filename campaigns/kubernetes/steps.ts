@@ -1,16 +1,7 @@
 import assert from 'node:assert/strict'
-import {
-  closeSync,
-  existsSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  statSync,
-  writeFileSync,
-  writeSync,
-} from 'node:fs'
-import { join, relative } from 'node:path'
-import { CHART_RELEASE, type ImageOptions, loadRelease, OLD_RELEASE } from './images.ts'
+import { closeSync, existsSync, openSync, readdirSync, statSync, writeSync } from 'node:fs'
+import { join } from 'node:path'
+import { CHART_RELEASE, type ImageOptions, loadRelease } from './images.ts'
 import { CHART, type Installation, isReady, podNames, values, TOKEN_SECONDS } from './installation.ts'
 import { applyRendered, interruptTask, restoreAtInstall } from './tasks.ts'
 import type { AccessControl } from '../../src/index.ts'
@@ -20,8 +11,8 @@ export interface Step {
   readonly title: string
   /** The namespace of a step that has its own installation. The other steps share one. */
   readonly separate?: string
-  /** The release that the step needs from Git. */
-  readonly release?: string
+  /** True if the step needs `CHART_RELEASE` from Git. */
+  readonly needsRelease?: boolean
   run(cluster: Installation, tag: string, options: ImageOptions): Promise<void>
 }
 
@@ -40,13 +31,6 @@ export const STEPS: readonly Step[] = [
   { name: 'scale', title: 'scale from three nodes to five and back', run: scale },
   { name: 'drain', title: "drain the leader's machine", run: drain },
   {
-    name: 'upgrade',
-    title: `upgrade from the manifests of ${OLD_RELEASE} to the chart`,
-    separate: 'balsa',
-    release: OLD_RELEASE,
-    run: upgrade,
-  },
-  {
     name: 'lose-majority',
     title: 'lose two volumes, and recover by following the manual',
     run: loseMajority,
@@ -55,7 +39,7 @@ export const STEPS: readonly Step[] = [
     name: 'upgrade-chart',
     title: `upgrade from the chart and image of ${CHART_RELEASE}`,
     separate: 'upgrade',
-    release: CHART_RELEASE,
+    needsRelease: true,
     run: upgradeChart,
   },
   {
@@ -86,7 +70,7 @@ export const STEPS: readonly Step[] = [
     name: 'apply',
     title: 'install, upgrade and recover with `helm template | kubectl apply`',
     separate: 'apply',
-    release: CHART_RELEASE,
+    needsRelease: true,
     run: applyRendered,
   },
   {
@@ -101,7 +85,7 @@ async function install(cluster: Installation, tag: string): Promise<void> {
   await cluster.reset()
   await cluster.install(tag, '--set', 'tls.enabled=true')
   await cluster.settle()
-  await cluster.startClient(tag, true)
+  await cluster.startClient(tag)
   await cluster.verify()
 }
 
@@ -225,34 +209,8 @@ async function drain(cluster: Installation): Promise<void> {
   await cluster.verify()
 }
 
-async function upgrade(cluster: Installation, tag: string, options: ImageOptions): Promise<void> {
-  const old = await loadRelease(cluster.lab, OLD_RELEASE, options)
-  const overlay = join(cluster.lab.directory, 'old-manifests')
-  mkdirSync(overlay, { recursive: true })
-  writeFileSync(
-    join(overlay, 'kustomization.yaml'),
-    JSON.stringify({
-      resources: [relative(overlay, join(old.tree, 'deploy', 'kubernetes'))],
-      images: [{ name: 'balsa', newTag: old.tag }],
-    }),
-  )
-  await cluster.remove()
-  await cluster.kubectl('apply', '--kustomize', overlay)
-  await cluster.settle()
-  await cluster.startClient(old.tag, false)
-  await cluster.verify()
-  cluster.lab.print('moving to the chart')
-  // From "Without Helm" in docs/kubernetes.md.
-  const resources = 'resources.requests.cpu=500m,resources.requests.memory=512Mi,resources.limits.memory=2Gi'
-  await cluster.install(tag, '--take-ownership', '--force-conflicts', '--set', resources)
-  await cluster.settle()
-  await cluster.assertImage(tag)
-  await cluster.verify()
-  await cluster.remove()
-}
-
 async function upgradeChart(cluster: Installation, tag: string, options: ImageOptions): Promise<void> {
-  const old = await loadRelease(cluster.lab, CHART_RELEASE, options)
+  const old = await loadRelease(cluster.lab, options)
   await cluster.reset()
   await cluster.helm(
     'install',
@@ -263,7 +221,7 @@ async function upgradeChart(cluster: Installation, tag: string, options: ImageOp
     'tls.enabled=true',
   )
   await cluster.settle()
-  await cluster.startClient(old.tag, true)
+  await cluster.startClient(old.tag)
   for (const [what, change] of [
     ['the new chart with the old image', () => cluster.change()],
     ['a rollback', () => cluster.helm('rollback', 'balsa')],
@@ -289,7 +247,7 @@ async function serviceAccount(cluster: Installation, tag: string): Promise<void>
   await cluster.install(tag, '--set', 'tls.enabled=true,auth.enabled=true', ...own)
   await cluster.settle()
   await cluster.balsa('balsa-0', 'role', 'grant', 'app', 'readwrite', '--all')
-  await cluster.startClient(tag, true, 'balsa')
+  await cluster.startClient(tag, 'balsa')
   const first = await inClient('cat', '/login/token')
   const expiresAt = Date.now() + TOKEN_SECONDS * 1000
   await cluster.verify()

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { copyFileSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { CHART_RELEASE, type ImageOptions, loadRelease } from './images.ts'
+import { type ImageOptions, loadRelease } from './images.ts'
 import { CHART, type Installation, podNames, values } from './installation.ts'
 import { Witness } from './witness.ts'
 
@@ -301,7 +301,7 @@ export async function applyRendered(
   options: ImageOptions,
 ): Promise<void> {
   const { lab } = cluster
-  const old = await loadRelease(lab, CHART_RELEASE, options)
+  const old = await loadRelease(lab, options)
   // From "Argo CD, Flux and kubectl" in docs/kubernetes.md.
   const apply = async (tag: string, set: string): Promise<void> => {
     const objects = await cluster.helm(

@@ -220,7 +220,6 @@ export const SCENARIOS: readonly Scenario[] = [
     async ({ client, variables }) =>
       void variables.set('KEY', (await client.accessControl({ tokens: true })).tokens!.keys[0]!.id),
     'auth withdraw-key $KEY',
-    'auth refuse-old-tokens',
     'auth disable',
     'auth enable',
     'auth status',

@@ -1,5 +1,5 @@
-// Crosses clients, entrances and faults of a follower, on this checkout, on earlier releases and on etcd. See "Stale
-// nodes" in docs/testing.md.
+// Crosses clients, entrances and faults of a follower, on this checkout and on etcd. See "Stale nodes" in
+// docs/testing.md.
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
@@ -11,7 +11,6 @@ import { selection } from '../../bench/option-parsers.ts'
 import { type Need, provide, ROOT } from '../../scripts/checks/needs.mjs'
 import { installPackages } from '../compat/python.ts'
 import { buildEtcdGo } from '../impairments/clients/etcd-go.ts'
-import { buildPrevious } from '../release/previous.ts'
 import { PATRONI_VERSIONS } from './clients.ts'
 import type { RowAssignment } from './row.ts'
 import {
@@ -30,7 +29,6 @@ import {
 const ROW_TIMEOUT_MS = 240_000
 const FIRST_PORT = 25_001
 const CACHE = join(ROOT, '.cache', 'stale-nodes')
-const COMMITS: Partial<Record<System, string>> = { '0.5.0': '42c4f64d', '0.4.0': 'af3f5300' }
 
 interface Options {
   readonly systems: readonly System[]
@@ -67,17 +65,14 @@ async function install({ clients, systems }: Options): Promise<void> {
       })
 }
 
-async function cliOf(system: System): Promise<string | undefined> {
-  const commit = COMMITS[system]
-  if (commit === undefined) return undefined
-  return join(await cached(system, (scratch) => buildPrevious(scratch, { commit })), 'dist/cli/main.js')
-}
-
 /** Resolves to undefined if the row could not be set up. Its logs are then kept. */
 async function runRow(row: Row, { clients }: Options): Promise<Cell[] | undefined> {
   const dir = await mkdtemp(join(tmpdir(), 'balsa-stale-nodes-'))
   const assignment: RowAssignment = {
-    ...{ ...row, dir, basePort: FIRST_PORT, packages: CACHE, cli: await cliOf(row.system) },
+    ...row,
+    dir,
+    basePort: FIRST_PORT,
+    packages: CACHE,
     clients: clients.filter((client) => client !== 'library' || row.system !== 'etcd'),
   }
   const child = fork(new URL('./row.ts', import.meta.url), [JSON.stringify(assignment)], {
@@ -94,9 +89,7 @@ async function runRow(row: Row, { clients }: Options): Promise<Cell[] | undefine
 }
 
 const options = new Command('npm run campaign -- stale-nodes')
-  .description(
-    'Impairs a follower, and compares what clients see with earlier releases and etcd. Linux only.',
-  )
+  .description('Impairs a follower, and compares what clients see with etcd. Linux only.')
   .addOption(selection('systems', SYSTEMS))
   .addOption(selection('faults', FAULTS))
   .addOption(selection('clients', CLIENTS))

@@ -26,8 +26,6 @@ export interface RowAssignment extends Row {
   readonly clients: readonly ClientName[]
   readonly dir: string
   readonly basePort: number
-  /** The command line of an earlier release. */
-  readonly cli?: string | undefined
   readonly packages: string
 }
 
@@ -71,10 +69,10 @@ async function importKeys(cluster: Cluster, endAt: number): Promise<void> {
   }
 }
 
-async function startCluster({ basePort, cli, dir, fault, system }: RowAssignment): Promise<Cluster> {
+async function startCluster({ basePort, dir, fault, system }: RowAssignment): Promise<Cluster> {
   const options = { basePort, dir, hasNetwork: fault === 'cut-off' }
   if (system === 'etcd') return startEtcd(options)
-  return (await BalsaCluster.create({ ...options, ...(cli && { cli }) })).startAll()
+  return (await BalsaCluster.create(options)).startAll()
 }
 
 async function startTicking({ client }: NodeProcess): Promise<void> {

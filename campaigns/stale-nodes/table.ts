@@ -1,7 +1,7 @@
 import { markdownTable } from '../../bench/all/page.ts'
 
 /** `current` is this checkout. */
-export const SYSTEMS = Object.freeze(['current', '0.5.0', '0.4.0', 'etcd'] as const)
+export const SYSTEMS = Object.freeze(['current', 'etcd'] as const)
 export const FAULTS = Object.freeze(['hung', 'cut-off', 'slow', 'no-majority'] as const)
 /** All addresses, only the impaired node, or a load balancer that checks readiness only for new connections. */
 export const ENTRANCES = Object.freeze(['all', 'one', 'service'] as const)
@@ -32,9 +32,6 @@ const BOUND_MS = 15_000
  */
 const BLOCKED_WATCH_MS = 20_500
 
-/** Elections and the clients' own pauses vary by this much between runs. */
-const NOISE_MS = 4000
-
 /** The library redials by itself at nearly this rate while there is no leader. */
 const MAX_CONNECTIONS_PER_SECOND = 3
 
@@ -55,15 +52,11 @@ export interface Cell extends Row {
   readonly connectionsPerSecond: number
 }
 
-/** One line for each way in which a cell of this checkout breaks a bound, or is worse than on an earlier release. */
+/** One line for each way in which a cell of this checkout breaks a bound. */
 export function violationsOf(cells: readonly Cell[]): string[] {
   return cells
     .filter(({ system }) => system === 'current')
-    .flatMap((cell) => {
-      const earlier = cells.filter((other) => /^\d/.test(other.system) && labelOf(other) === labelOf(cell))
-      const problems = [...brokenBounds(cell), ...earlier.flatMap((other) => regressions(cell, other))]
-      return problems.map((problem) => `${labelOf(cell)}: ${problem}`)
-    })
+    .flatMap((cell) => brokenBounds(cell).map((problem) => `${labelOf(cell)}: ${problem}`))
 }
 
 function brokenBounds(cell: Cell): string[] {
@@ -78,32 +71,9 @@ function brokenBounds(cell: Cell): string[] {
   return hasLease ? problems : [...problems, 'the lease was lost']
 }
 
-function regressions(cell: Cell, earlier: Cell): string[] {
-  const compared = waitsOf(cell).filter(([call]) => call === 'write' || isWatchComparable(cell))
-  const slower = compared.filter(
-    ([call, ms]) => ms > earlier.waitsMs[call] + NOISE_MS + ownPauseOf(cell, call),
-  )
-  return [
-    ...slower.map(
-      ([call, ms]) =>
-        `the ${call} waited ${secondsOf(ms)} s, and ${secondsOf(earlier.waitsMs[call])} s on ${earlier.system}`,
-    ),
-    ...(earlier.hasLease && !cell.hasLease ? [`${earlier.system} kept the lease`] : []),
-  ]
-}
-
 /** How long the client itself may have declined to try, in milliseconds. */
 function ownPauseOf({ wasWatchBlocked }: Cell, call: 'write' | 'watch'): number {
   return call === 'watch' && wasWatchBlocked ? BLOCKED_WATCH_MS : 0
-}
-
-/** The last two exceptions are the price of ending watches. See "Stock clients" in docs/measurements.md. */
-function isWatchComparable({ client, entrance, fault }: Cell): boolean {
-  // These pick a node at random, so their watches may never meet the impaired one.
-  if (entrance === 'all' && fault !== 'no-majority' && ['library', 'etcd3', 'grpc-js'].includes(client))
-    return false
-  if (client === 'etcd3' && (entrance === 'one' || fault === 'no-majority')) return false
-  return !(entrance === 'one' && fault === 'slow' && client !== 'library')
 }
 
 /** A JSON watch stays at a node that is cut off for a minute, as it would in an outage. */
