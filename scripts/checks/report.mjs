@@ -2,7 +2,6 @@
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { countsOf } from './step.mjs'
-import { ALIASES } from './table.mjs'
 
 /**
  * @typedef {object} Entry one check
@@ -55,19 +54,7 @@ export function minutesOf({ entries }) {
 export function readReport(dir) {
   const file = join(dir, 'report.json')
   if (!existsSync(file)) return undefined
-  /** @type {Report} */
-  const report = JSON.parse(readFileSync(file, 'utf8'))
-  return { ...report, entries: report.entries.map(withoutAlias) }
-}
-
-/** @type {(entry: Entry) => Entry} */
-function withoutAlias(entry) {
-  const name = ALIASES.get(entry.name) ?? entry.name
-  return {
-    ...entry,
-    name,
-    command: entry.command.replace(`campaign -- ${entry.name} `, `campaign -- ${name} `),
-  }
+  return /** @type {Report} */ (JSON.parse(readFileSync(file, 'utf8')))
 }
 
 /**

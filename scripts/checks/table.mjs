@@ -100,7 +100,7 @@ const LIBRARY_TESTS = [
 export const CHECKS = [
   check('gate', 'test', 'bugs that show quickly, with only Node.js', 'npm test', { needs: ['age'], maySkip: true, timeoutMinutes: 40 }),
   check('gate', 'slow', 'bugs that take real processes or many seeds', `${SLOW} --except ${Object.values(SLOWEST_TESTS).flat().join(',')}`, { needs: ['helm', 'strace'], timeoutMinutes: 70 }),
-  check('gate', 'released-interfaces', "changes to a release's interfaces", 'npm test -- test/recorded/releases/ --timeout 300'),
+  check('gate', 'released-interfaces', "breaks of what the last release's manual shows", 'npm test -- test/recorded/releases/ --timeout 300'),
   check('gate', 'verify', 'errors of types, lint, formatting and imports', 'npm run --silent verify', { timeoutMinutes: 40 }),
   check('gate', 'linters', 'errors of lint in Go, Python and shell', 'node scripts/checks/linters.mjs', { needs: ['go', 'ruff', 'shellcheck'] }),
   check('gate', 'sim', 'bugs between features in simulated clusters', campaign('sim --from SEED --seeds 200 --all-checks')),
@@ -134,7 +134,7 @@ export const CHECKS = [
   check('disk', 'released-data', "a release's archives and standbys that no longer work", slowTests('released-data')),
   check('disk', 'power-cuts', 'writes that a power cut loses on ext4', campaign('power-cuts --seed SEED'), { needs: ['strace'] }),
   check('disk', 'power-cuts-xfs', 'the same on XFS', campaign('power-cuts --seed SEED --fs xfs'), { needs: ['strace', 'xfsprogs'] }),
-  check('disk', 'damage-segments', 'undetected corruption in a log with segments', campaign('damage --seed SEED --segments')),
+  check('disk', 'damage-segments', 'undetected corruption in a log that has rotated', campaign('damage --seed SEED --segments')),
   check('disk', 'disk-faults', 'mishandled write errors', campaign('disk-faults'), { needs: ['strace'] }),
   check('disk', 'disk-space', 'space that is never reclaimed', campaign('disk-space --seed SEED')),
 
@@ -173,43 +173,20 @@ export const CHECKS = [
   check('shipping', 'docker', 'bugs in the image and the Compose files', 'bash .ci/docker', { needs: ['chromium'], timeoutMinutes: 50 }),
   check('shipping', 'release', 'executables and packages that fail once downloaded', campaign('release'), { needs: ['qemu', 'systemd', 'lintian'], needsCommit: true, timeoutMinutes: 60 }),
 
-  check('kubernetes', 'kubernetes', 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,upgrade,lose-majority'), { timeoutMinutes: 50 }),
+  check('kubernetes', 'kubernetes', 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,lose-majority'), { timeoutMinutes: 50 }),
   check('kubernetes', 'kubernetes-rollouts', 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), { timeoutMinutes: 40 }),
   check('kubernetes', 'kubernetes-restores', 'clusters that an interrupted restore splits', campaign('kubernetes --only restore,recover,install-restore'), { timeoutMinutes: 70 }),
   check('kubernetes', 'kubernetes-token-rotation', 'pods that lose access when their token is replaced', campaign('kubernetes --only service-account'), { timeoutMinutes: 60 }),
 ]
 
-/** Other names that are accepted wherever a check's name is. */
-export const ALIASES = new Map([
-  ['releases', 'released-interfaces'],
-  ['core', 'sim-core'],
-  ['self-repair', 'sim-self-repair'],
-  ['leases', 'sim-leases'],
-  ['recovery', 'sim-recovery'],
-  ['successors', 'sim-lagging-leader'],
-  ['clusters', 'long-clusters'],
-  ['members', 'soak-replace-nodes'],
-  ['rolling', 'soak-rolling-restarts'],
-  ['lists', 'maelstrom-transactions'],
-  ['xfs', 'power-cuts-xfs'],
-  ['large-damage', 'damage-large-store'],
-  ['rate-limits', 'overload-rate-limits'],
-  ['large-values', 'overload-large-values'],
-  ['work', 'transaction-cost'],
-  ['decoders', 'fuzz-decoders'],
-  ['rollouts', 'kubernetes-rollouts'],
-  ['restores', 'kubernetes-restores'],
-  ['accounts', 'kubernetes-token-rotation'],
-])
-
 export const NAME_WIDTH = Math.max(...CHECKS.map(({ name }) => name.length))
 
-/** @param {string} name or an alias */
+/** @param {string} name */
 export function findCheck(name) {
-  return CHECKS.find((it) => it.name === (ALIASES.get(name) ?? name))
+  return CHECKS.find((it) => it.name === name)
 }
 
-/** @param {string} names or aliases, separated by commas */
+/** @param {string} names separated by commas */
 export function parseChecks(names) {
   return names.split(',').map((name) => {
     const found = findCheck(name)

@@ -63,15 +63,14 @@ export function findProgram(script, args) {
     `Example: npm run ${script} -- ${example}`,
   ].join('\n')
   const isDefault = script === 'bench' && (args[0] ?? '-').startsWith('-')
-  const [given = 'help', ...rest] = isDefault ? ['load', ...args] : args
-  if (['help', '--help', '-h'].includes(given)) return { help, exitCode: 0 }
-  const check = script === 'campaign' ? findCheck(given) : undefined
+  const [name = 'help', ...rest] = isDefault ? ['load', ...args] : args
+  if (['help', '--help', '-h'].includes(name)) return { help, exitCode: 0 }
+  const check = script === 'campaign' ? findCheck(name) : undefined
   if (check?.isCampaign === false)
     return {
-      help: `"${given}" is a check, not a campaign. Run: npm run check -- --only ${check.name}`,
+      help: `"${name}" is a check, not a campaign. Run: npm run check -- --only ${name}`,
       exitCode: 2,
     }
-  const name = check?.name ?? given
   const [file] = Object.hasOwn(group, name) ? (group[name] ?? []) : []
   if (file === undefined) return { help: `unknown ${noun} "${name}"\n\n${help}`, exitCode: 2 }
   return { file, args: rest }

@@ -6,16 +6,9 @@ import { describe, it } from 'node:test'
 import { STEPS } from '../../campaigns/kubernetes/steps.ts'
 import { filesOf } from '../../scripts/checks/change.mjs'
 import { ROOT } from '../../scripts/checks/needs.mjs'
-import {
-  type Entry,
-  hasPassed,
-  isInterrupted,
-  readReport,
-  toMarkdown,
-  writeReport,
-} from '../../scripts/checks/report.mjs'
+import { type Entry, hasPassed, isInterrupted, readReport, toMarkdown } from '../../scripts/checks/report.mjs'
 import { outcomeOf, runStep, skippedOutcome } from '../../scripts/checks/step.mjs'
-import { ALIASES, CHECKS, checksOf, findCheck, GROUPS } from '../../scripts/checks/table.mjs'
+import { CHECKS, checksOf, GROUPS } from '../../scripts/checks/table.mjs'
 import { isSelected, SUITES } from '../../scripts/lib/suites.mjs'
 import { needs, program } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
@@ -78,28 +71,6 @@ describe('the table of checks', () => {
     assert.deepEqual(read('CONTRIBUTING.md').match(/(?<=^\|.*\| `)\w+(?=` +\|$)/gm), groups)
     const nightly = GROUPS.filter((group) => group !== 'kubernetes')
     assert.ok(read('.github/workflows/nightly.yml').includes(`group: [${nightly.join(', ')}]`))
-  })
-})
-
-describe('an alias', () => {
-  it('names a check, and hides none', () => {
-    for (const [alias, name] of ALIASES) {
-      assert.equal(findCheck(alias)?.name, name)
-      assert.ok(!CHECKS.some((check) => check.name === alias), alias)
-    }
-  })
-
-  it('works in the options of a full run, and in the report that it resumes', () => {
-    const dir = temporaryDirectory()
-    const result = { ...outcomeOf([], false), seconds: 1, commit: '', nodeVersion: '', isSkipAllowed: false }
-    const command = 'npm run --silent campaign -- work --seed 7'
-    const entries = [{ name: 'work', command, result }]
-    writeReport(dir, { startedAt: 'today', seed: 7, entries })
-    const names = ['--only', 'lists', '--skip', 'lists', '--allow-skips', 'accounts']
-    const args = [join(ROOT, 'scripts/checks/all.mjs'), '--resume', '--dir', dir, ...names]
-    const { status, stdout } = spawnSync(process.execPath, args, { encoding: 'utf8' })
-    assert.match(stdout, /^failed: transaction-cost$/m)
-    assert.equal(status, 1)
   })
 })
 

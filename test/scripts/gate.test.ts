@@ -49,8 +49,13 @@ describe(
       assert.match(check().stdout, /^no known base: .* --base REF.*\nnothing to run\n$/)
     })
 
-    it('accept names and aliases', () => {
-      const { stdout } = check('--only', 'accounts,transaction-cost,lists', '--skip', 'work')
+    it('accept the names of checks', () => {
+      const { stdout } = check(
+        '--only',
+        'kubernetes-token-rotation,transaction-cost,maelstrom-transactions',
+        '--skip',
+        'transaction-cost',
+      )
       assert.deepEqual(stdout.match(/(?<=^ {2})\S+/gm), [
         'kubernetes-token-rotation',
         'maelstrom-transactions',

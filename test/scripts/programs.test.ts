@@ -20,12 +20,8 @@ describe('npm run bench and npm run campaign', () => {
     })
   })
 
-  it('accept an alias, and say how to run a check that is not a campaign', () => {
-    assert.deepEqual(findProgram('campaign', ['work']), {
-      file: 'campaigns/transaction-cost/main.ts',
-      args: [],
-    })
-    const found = findProgram('campaign', ['lists'])
+  it('say how to run a check that is not a campaign', () => {
+    const found = findProgram('campaign', ['maelstrom-transactions'])
     assert.ok(found && 'help' in found)
     assert.match(found.help, /npm run check -- --only maelstrom-transactions$/)
   })
