@@ -1,8 +1,7 @@
 // Callers with each kind of Balsa's own tokens. None of them may be refused at any moment of an upgrade.
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { BalsaClient, UnavailableError } from '../../src/index.ts'
-import { until } from '../../test/support/until.ts'
+import { BalsaClient } from '../../src/index.ts'
 
 const TIMEOUT_MS = 30_000
 const PAUSE_MS = 20
@@ -22,18 +21,8 @@ export async function keepLoggingIn(
   isDone: () => boolean,
 ): Promise<number> {
   await using issuer = new BalsaClient({ endpoints, login, timeoutMs: TIMEOUT_MS })
-  // The library makes one attempt at the leader that it has found, which may stop at that moment.
-  const issue = () =>
-    issuer.issueToken().catch((error: unknown) => {
-      if (!(error instanceof UnavailableError)) throw error
-      return undefined
-    })
   const withToken = async (): Promise<BalsaClient> =>
-    new BalsaClient({
-      endpoints,
-      login: { token: (await until('a token', issue)).token },
-      timeoutMs: TIMEOUT_MS,
-    })
+    new BalsaClient({ endpoints, login: { token: (await issuer.issueToken()).token }, timeoutMs: TIMEOUT_MS })
   const authenticate = async (endpoint: string): Promise<string | undefined> =>
     (await post(endpoint, 'auth/authenticate', { name: login.user, password: login.password }))?.token
   const [early, earlyEtcdToken] = await Promise.all([withToken(), authenticate(endpoints.at(-1)!)])

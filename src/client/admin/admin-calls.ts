@@ -11,6 +11,8 @@ import {
 } from '../access/access-control.ts'
 import { type ChangeOptions, changeRequest, type Member, type MemberChange } from './members.ts'
 import type { IssuerChange } from '../access/issuers.ts'
+import { sleep } from '../../common/clock.ts'
+import { UnreachedError } from '../network/unary-call.ts'
 import type { ClientDeps } from '../deps.ts'
 import { type TokenChange, toTokenStatus } from '../access/tokens.ts'
 
@@ -18,6 +20,9 @@ const ACCESS_CONTROL_OPTIONS = new Set(['own', 'tokens', ...CALL_OPTIONS])
 
 /** A dummy key for reads whose only purpose is to find the leader. */
 const PROBE_KEY = Buffer.from('\0')
+
+/** The pause before a call looks for the leader again. A stopping leader still responds to reads for a moment. */
+const REPEAT_MS = 100
 
 export function writeAccessControl(
   deps: ClientDeps,
@@ -86,7 +91,7 @@ export function callNode<Result>(
   const isWrite = kind === 'write'
   const signal = options?.signal
   let refusals = 0
-  return callLeader(deps, name, options, (leader, timeoutMs) => {
+  const sendTo = (leader: string, timeoutMs: number): Promise<Result> => {
     if (!deps.topology.mayBeBalancer(leader)) return send(leader, timeoutMs, signal)
     return callCluster(callRuntime(anonymous, clock), {
       endpoints: [leader],
@@ -97,18 +102,25 @@ export function callNode<Result>(
       send: (endpoint, remainingMs, canceled) => send(endpoint, remainingMs, isWrite ? signal : canceled),
       retries: (error) => isNodeUnavailable(error) && ++refusals < MAX_BALANCED_ATTEMPTS,
     })
-  })
+  }
+  // The leader may stop between being found and being called.
+  const mayRepeat = (error: BalsaError): boolean =>
+    error instanceof UnreachedError || (!isWrite && refusals === 0 && isNodeUnavailable(error))
+  return callLeader(deps, name, options, sendTo, mayRepeat)
 }
 
 /**
  * Finds the leader with a dummy read, then calls `send`. `remainingMs` is the rest of the timeout, and `refusal` is
  * the read's error, if any.
+ *
+ * @param mayRepeat true for the errors of `send` after which the leader is searched again, while time is left
  */
 export function callLeader<Result>(
   deps: ClientDeps,
   name: string,
   options: CallOptions | undefined,
   send: (leader: string, remainingMs: number, refusal: BalsaError | undefined) => Promise<Result>,
+  mayRepeat: (error: BalsaError) => boolean = () => false,
 ): Promise<Result> {
   const { clock } = deps.runtime
   const { failFast, timeoutMs = deps.timeoutMs } = options ?? {}
@@ -120,21 +132,29 @@ export function callLeader<Result>(
       const leader = deps.dispatcher.leaderEndpoint ?? deps.topology.configured[0]!
       observation?.sent(leader)
       const endsAt = Math.max(deadline, deps.dispatcher.timeoutsRestartAt() + timeoutMs)
-      send(leader, Math.max(1, endsAt - clock.now()), refusal).then(resolve, reject)
+      send(leader, Math.max(1, endsAt - clock.now()), refusal).then(resolve, (error: BalsaError) => {
+        const remainingMs = Math.floor(endsAt - clock.now() - REPEAT_MS)
+        if (remainingMs < REPEAT_MS || !mayRepeat(error)) return reject(error)
+        sleep(clock, REPEAT_MS)
+          .then(() => find(remainingMs))
+          .catch(reject)
+      })
     }
     // An authentication or permission error also means that the leader was found.
     const onReadError = (error: BalsaError): void => {
       if (error instanceof UnauthenticatedError || error instanceof PermissionDeniedError) found(error)
       else reject(error)
     }
-    deps.requests.read(
-      undefined,
-      [PROBE_KEY],
-      undefined,
-      { timeoutMs, signal, failFast },
-      () => found(),
-      onReadError,
-    )
+    const find = (remainingMs: number): void =>
+      deps.requests.read(
+        undefined,
+        [PROBE_KEY],
+        undefined,
+        { timeoutMs: remainingMs, signal, failFast },
+        () => found(),
+        onReadError,
+      )
+    find(timeoutMs)
   })
   observation?.endWith(response)
   return response
