@@ -7,11 +7,10 @@ import type { Examples, Facts } from './recording.ts'
 
 const NODE_MODULES = join(import.meta.dirname, '../../../node_modules')
 
-/** Most examples are fragments that take a client for granted. The two packages are not installed here. */
+/** Most examples are fragments that take a client for granted. Vitest is not installed here. */
 const PRELUDE = `
 declare const BalsaClient: typeof import('balsa').BalsaClient
 declare const client: import('balsa').BalsaClient
-declare module 'keyv'
 declare module 'vitest'
 `
 
