@@ -176,8 +176,7 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /**
-   * Starts a cluster and waits until all nodes follow a leader and all features are enabled. A majority can elect a
-   * leader before the last node is up, but features need every node.
+   * Starts a cluster and waits until all nodes follow a leader and have applied the newest feature level.
    */
   static async start(options: ClusterOptions = {}): Promise<TestCluster> {
     const cluster = await TestCluster.create(options)

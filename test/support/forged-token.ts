@@ -5,7 +5,7 @@ export function macWith(passwordHash: Uint8Array, content: Uint8Array | string):
   return createHmac('sha256', key).update(content).digest()
 }
 
-/** Derives a token from a password hash, as releases up to 0.3.0 do. */
+/** Derives a token from a password hash, without a signature. Nodes of 0.7.0 accept it while the state has `acceptsOld`. */
 export function forgedToken(name: string, passwordHash: Uint8Array, expiresAtMs: number, mark = ''): string {
   const head = `${Buffer.from(name).toString('base64url')}.${Math.floor(expiresAtMs / 1000)}${mark}`
   return `${head}.${macWith(passwordHash, head).toString('base64url')}`

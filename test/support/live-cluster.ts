@@ -23,32 +23,23 @@ export type LiveNode = RunningNode & AsyncDisposable
  * Starts a node in this process, with real gRPC and LevelDB, and resolves when it serves. By default it forms a
  * single-node cluster in a new directory, and then has enabled all of its features too.
  * @param log receives its log lines, at every level
- * @param featureLevel the highest level that it supports, to imitate an older release. Default: the newest
  */
-export async function startLiveNode(
-  settings: Settings = {},
-  log?: DestinationStream,
-  featureLevel?: number,
-): Promise<LiveNode> {
-  const node = await launchLiveNode(settings, log, featureLevel)
+export async function startLiveNode(settings: Settings = {}, log?: DestinationStream): Promise<LiveNode> {
+  const node = await launchLiveNode(settings, log)
   const isAlone = settings.join === undefined && !settings.peers?.includes(',')
   await serving([node], isAlone ? node.featureLevel : 0)
   return node
 }
 
 /** Like `startLiveNode`, but resolves as soon as the ports are open. For a node that cannot serve yet. */
-export async function launchLiveNode(
-  settings: Settings = {},
-  log?: DestinationStream,
-  featureLevel?: number,
-): Promise<LiveNode> {
+export async function launchLiveNode(settings: Settings = {}, log?: DestinationStream): Promise<LiveNode> {
   const addresses = { listen: '127.0.0.1:0', peerListen: '127.0.0.1:0' }
   const times = { heartbeatMs: '10', electionMs: '50' }
   const flags = { id: 'n1', data: temporaryDirectory(), ...addresses, ...times, ...settings }
   const { config } = resolveConfig({ flags, env: {} })
   const level = log && 'logLevel' in settings ? config.logLevel : 'silent'
   const logger = pino({ level, base: { node: flags.id } }, log)
-  return startNode(config, { logger, version: '1.2.3', buildCommit: '1a2b3c4d', featureLevel })
+  return startNode(config, { logger, version: '1.2.3', buildCommit: '1a2b3c4d' })
 }
 
 /** Identifies a node within its cluster. */
