@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { Level } from '../../src/kv/feature-level.ts'
 import { segmentsIn } from '../../src/storage/log/segment-files.ts'
 import { balsa } from '../cli/support/balsa.ts'
 import { TestCluster, type TestNode } from '../support/cluster.ts'
@@ -11,7 +10,6 @@ import { Writer } from './support/writer.ts'
 
 /** Segments of under 2 MiB, of which the log keeps about six. */
 const FLAGS = { '--memory': '256MiB', '--log-keep-bytes': '10MiB', '--checkpoint-interval-ms': '100' }
-const HOLD = { '--max-feature-level': `${Level.Segments - 1}` }
 
 function formatOf({ dataDir }: TestNode): number {
   const [json] = readFileSync(join(dataDir, 'identity'), 'utf8').split('\n')
@@ -34,22 +32,12 @@ async function write(cluster: TestCluster, prefix: string, mebibytes: number): P
 }
 
 describe('the log of a cluster', () => {
-  it('gets segments only with the feature level, and serves restarts, followers and tools from them', async () => {
-    await using cluster = await TestCluster.create({ nodes: 3, flags: FLAGS })
+  it('serves restarts, followers and tools from its segments', async () => {
+    await using cluster = await TestCluster.start({ nodes: 3, flags: FLAGS })
     const [first, , last] = cluster.nodes as [TestNode, TestNode, TestNode]
-    for (const node of cluster.nodes) node.start(node === last ? HOLD : {})
-    const writers = [await write(cluster, 'held', 5)]
-    await cluster.converged()
-    for (const node of cluster.nodes) assert.deepEqual([formatOf(node), segmentsOf(node)], [3, []])
-
-    await last.kill()
-    last.start()
-    await cluster.until(
-      'the new format',
-      async () => cluster.nodes.every((it) => formatOf(it) === 4) || undefined,
-    )
-    writers.push(await write(cluster, 'raised', 16))
-    await cluster.until('the first segment to go', async () => !segmentsOf(first).includes(1) || undefined)
+    const writers = [await write(cluster, 'first', 21)]
+    assert.deepEqual(cluster.nodes.map(formatOf), [4, 4, 4])
+    await cluster.until('the first segment to go', async () => segmentsOf(first)[0]! > 1 || undefined)
 
     await last.kill()
     writers.push(await write(cluster, 'missed', 6))

@@ -9,13 +9,19 @@ const EVERYTHING: OpenLogOptions = { tailBytes: 1 << 30, anchorIndex: 0 }
 const shape = (entries: readonly LogEntry[]) => entries.map(({ index, term }) => [index, term])
 const bytesOf = (entries: readonly LogEntry[]) => Buffer.concat(entries.map((entry) => entry.encoded))
 
-/** Issues empty appends until the trimmed entries are off the disk, since the store finds them in the background. */
+/** Writes a batch that changes nothing. A log that has to rotate before it can be trimmed does so only in a batch. */
+async function writeNothing(store: LogStore): Promise<void> {
+  await store.append([], { added: undefined, removed: [] })
+}
+
+/** Writes batches until the trimmed entries are gone. */
 async function trimFully(store: LogStore, upTo: LogPosition): Promise<void> {
   const deadline = performance.now() + 10_000
   while ((await store.read(upTo.index, upTo.index, 1)).entries.length > 0) {
     assert.ok(performance.now() < deadline, 'it is never cut')
     if (store.trimReady) await store.append([])
-    else await new Promise((resolve) => setImmediate(resolve))
+    else await writeNothing(store)
+    await new Promise((resolve) => setImmediate(resolve))
   }
 }
 
@@ -51,7 +57,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
       return point
     }
 
-    it('is trimmed in batches, and keeps the boundary position and everything after it', async () => {
+    it('is trimmed, and keeps the boundary position and everything after it', async () => {
       const all = commands(LOG_START, 1, 30, 60)
       let point = LOG_START
       const found = await withLog(
@@ -158,7 +164,7 @@ export function logTrimmingConformance(name: string, open: () => Promise<LogStor
           const point = store.trimPoint(21, 0)!
           store.trim(point)
           for (let going = true; going; going = (await store.read(point.index, 30, 1)).entries.length > 0) {
-            const appended = store.append([])
+            const appended = writeNothing(store)
             const reads = [1, 10, 20, 22, 23, 30].map((from) => store.read(from, 30, 1 << 20))
             for (const { entries } of await Promise.all(reads)) {
               assert.ok(entries.length === 0 || entries.at(-1)!.index === 30)

@@ -35,11 +35,12 @@ conformance('LevelDB in segments', async () => {
 
 conformance('segments on a disk in memory', async () => levelHost(async () => new MemoryDisk(), 1))
 
-function levelHost(newDisk: () => Promise<Disk>, segmentBytes?: number): LogStoreHost {
+/** By default, only a trim makes the log leave its first segment. */
+function levelHost(newDisk: () => Promise<Disk>, segmentBytes = 1 << 24): LogStoreHost {
   const disks = new Map<LogStore, Disk>()
   async function storeOn(disk: Disk): Promise<LevelLogStore> {
     const segments = await Segments.open(disk, { createIfMissing: true })
-    if (segmentBytes !== undefined) await segments.startRotating(segmentBytes, 7)
+    await segments.startRotating(segmentBytes, 7)
     const store = new LevelLogStore({ segments, mark: await Mark.open(disk), path: disk.path })
     disks.set(store, disk)
     return store

@@ -51,7 +51,6 @@ async function growTo(loaded: LoadedReplica, newest: number): Promise<void> {
 async function buildImage(): Promise<void> {
   image = temporaryDirectory()
   const loaded = await load(image, 'segments')
-  await loaded.directory.useSegments!()
   await loaded.directory.starts.recordStart(1)
   await growTo(loaded, 4)
   await checkpoint(loaded)

@@ -40,7 +40,7 @@ const BOTH_WAYS_BACK = /members replace n1.* reused peer address.* delete the `v
 
 function identityOf(id: string, clusterName: string | undefined, founders: string[]): LocalIdentity {
   const cluster = { clusterName, clusterId: clusterIdOf(clusterName ?? 'test', founders) }
-  return { id, incarnation: 1, clientAddress: '', protocol: PEER_PROTOCOL, features: [], ...cluster }
+  return { id, incarnation: 1, clientAddress: '', protocol: PEER_PROTOCOL, ...cluster }
 }
 
 /** The errors of n1, the only node of "test", once a working cluster with this name has called it. */

@@ -1,6 +1,6 @@
 // The cases of data-directory.slow.test.ts that need running nodes.
 import assert from 'node:assert/strict'
-import { existsSync, readdirSync, rmSync } from 'node:fs'
+import { existsSync, readdirSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { BalsaClient } from '../../src/client/client.ts'
@@ -60,7 +60,7 @@ describe('running nodes that lose old segments', needs('posix'), () => {
       const hasNewFirst = (id: string) =>
         existsSync(join(parent, id, 'log', 'CURRENT')) &&
         readdirSync(join(parent, id, 'log')).some((it) => it.endsWith('.log'))
-      await until('a first database that 0.6.0 can open', () => ['n1', 'n2'].some(hasNewFirst))
+      await until('a new first database', () => ['n1', 'n2'].some(hasNewFirst))
       await client.put('color', 'green')
       assert.equal((await client.status()).nodes.filter(({ lastIndex }) => lastIndex).length, 3)
     })
@@ -74,7 +74,9 @@ describe('a state that is rebuilt from another node', () => {
       await using client = new BalsaClient({ endpoints: [own.clientAddress] })
       await until('a trimmed log', async () => {
         await client.put('key', 'own')
-        return (await client.status()).nodes[0]!.firstIndex! > 1
+        // The first trim follows the first rotation, and then empties the first segment.
+        const files = readdirSync(join(data, 'log')).filter((name) => /\.(ldb|log)$/.test(name))
+        return files.every((name) => !statSync(join(data, 'log', name), { throwIfNoEntry: false })?.size)
       })
     }
     await using stranger = await startLiveNode()

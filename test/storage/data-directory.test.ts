@@ -4,13 +4,15 @@ import { systemClock } from '../../src/common/clock.ts'
 import { DamagedDataError, OlderCopyError, WrongDirectoryError } from '../../src/common/errors.ts'
 import { configurationOf } from '../../src/raft/configuration.ts'
 import { LOG_START } from '../../src/raft/types.ts'
-import { encodeChecked } from '../../src/storage/checked-file.ts'
+import { decodeChecked, encodeChecked } from '../../src/storage/checked-file.ts'
 import { checkAnchor, openDataDirectory, type DataDirectory } from '../../src/storage/data-directory.ts'
 import type { Disk } from '../../src/storage/disk.ts'
-import { clusterIdOf } from '../../src/storage/identity.ts'
+import { clusterIdOf, directoryFormat } from '../../src/storage/identity.ts'
+import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { commands, endOf, write } from '../support/entries.ts'
 import { CrashHere, FailingDisk } from '../support/failing-disk.ts'
 import { MemoryDisk } from '../support/memory-disk.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 
 const N1 = { nodeId: 'n1', clusterName: 'balsa', members: ['n1', 'n2', 'n3'], clock: systemClock() }
 const ALL = { tailBytes: 1 << 20, anchorIndex: 0 }
@@ -43,6 +45,24 @@ describe('data directory', () => {
     })
     assert.deepEqual(again, { ...first, clusterId: again.clusterId })
     assert.deepEqual(Buffer.from(again.clusterId), Buffer.from(first.clusterId))
+  })
+
+  it('is created in format 4, and gets that format instead of 3 only once a start holds the lock', async () => {
+    const disk = await NodeDisk.open(temporaryDirectory())
+    const identity = async () => decodeChecked((await disk.readFile('identity'))!) as object
+    const created = await opened(disk, async () => {
+      const fields = await identity()
+      assert.equal(await directoryFormat(disk), 4)
+      // As if a node of 0.7.0 still ran on it.
+      await disk.replaceFile('identity', encodeChecked({ ...fields, formatVersion: 3 }))
+      await assert.rejects(openDataDirectory(disk, N1), WrongDirectoryError)
+      assert.equal(await directoryFormat(disk), 3)
+      return fields
+    })
+    await opened(disk, async (directory) => {
+      assert.equal(directory.identity.formatVersion, 4)
+      assert.deepEqual(await identity(), created)
+    })
   })
 
   it('gives a wiped directory a new incarnation', async () => {

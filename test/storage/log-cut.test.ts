@@ -5,7 +5,7 @@ import { LOG_START } from '../../src/raft/types.ts'
 import type { LogReset } from '../../src/raft/boundary.ts'
 import type { Database } from '../../src/storage/disk.ts'
 import { LevelLogStore } from '../../src/storage/log/level-log-store.ts'
-import { indexKey } from '../../src/storage/log/log-records.ts'
+import { indexKey, readState } from '../../src/storage/log/log-records.ts'
 import { Mark } from '../../src/storage/log/mark.ts'
 import { Segments } from '../../src/storage/log/segments.ts'
 import { concatEntries } from '../../src/wire/log/entry.ts'
@@ -19,8 +19,12 @@ const ALL = { tailBytes: 1 << 20, anchorIndex: 0, trimStepBytes: 1 }
 /** Five records of four entries each. */
 const LOG = commands(LOG_START, 1, 20, 40)
 
+/** More than any log here takes, so that only a trim causes a rotation. */
+const SEGMENT_BYTES = 1 << 24
+
 async function storeOn(disk: MemoryDisk | FailingDisk): Promise<LevelLogStore> {
   const segments = await Segments.open(disk, { createIfMissing: true })
+  await segments.startRotating(SEGMENT_BYTES, 1)
   return new LevelLogStore({ segments, mark: await Mark.open(disk), path: disk.path })
 }
 
@@ -34,16 +38,17 @@ async function written(): Promise<MemoryDisk> {
   return disk
 }
 
-async function ready(store: LevelLogStore): Promise<void> {
-  for (let turn = 0; turn < 100 && !store.trimReady; turn++)
-    await new Promise((resolve) => setImmediate(resolve))
+/** Writes a batch without entries, and lets the store work in the background. */
+async function vote(store: LevelLogStore): Promise<void> {
+  await store.append([write([], { currentTerm: 1, votedFor: 'n1' })])
+  await new Promise((resolve) => setImmediate(resolve))
 }
 
 /** Trims the log through entry 12, one record at a time. */
 async function trimLog(store: LevelLogStore): Promise<void> {
   for (const upTo of [4, 8, 12]) {
     store.trim(store.trimPoint(upTo, 0)!)
-    await ready(store)
+    while (!store.trimReady) await vote(store)
     await store.append([])
   }
 }
@@ -104,67 +109,48 @@ describe('a trimmed log (§5)', () => {
       end = endOf(entries)
       store.trim(store.trimPoint(end.index, 20_000) ?? LOG_START)
       most = Math.max(most, store.bytes)
+      await new Promise((resolve) => setImmediate(resolve))
     }
-    // Appends come back to back, so a trim batch is ready for every second one.
     assert.ok(most < 40_000, `${most} bytes`)
     await store.close()
   })
 
-  it('is trimmed by at most 1000 records at a time', async () => {
-    const disk = new MemoryDisk()
-    const store = await storeOn(disk)
-    await store.create('state-1')
-    await store.open({ ...ALL, trimStepBytes: 20_000 })
-    for (const entry of commands(LOG_START, 1, 5000, 40)) await store.append([write([entry])])
-    const most = store.bytes
-    store.trim(store.trimPoint(4900, 0)!)
-    const gone: number[] = []
-    for (await ready(store); store.trimReady; await ready(store)) {
-      const before = store.bytes
-      await store.append([])
-      gone.push(before - store.bytes)
+  it('waits for the first rotation, which a trim that is due brings forward', async () => {
+    const disk = await written()
+    const segments = await Segments.open(disk)
+    await segments.startRotating(SEGMENT_BYTES, 1)
+    const store = new LevelLogStore({ segments, mark: await Mark.open(disk), path: disk.path })
+    await store.open(ALL)
+    const whole = store.bytes
+    for (let i = 0; i < 5; i++) await vote(store)
+    assert.deepEqual((await disk.list()).sort(), ['log', 'mark'])
+
+    store.trim(store.trimPoint(12, 0)!)
+    for (let batches = 0; segments.isSingle; batches++) {
+      assert.ok(batches < 3, 'the first segment does not count as full')
+      assert.deepEqual([store.trimReady, store.bytes], [false, whole])
+      assert.deepEqual(readState(segments.active, disk.path)!.boundary, LOG_START)
+      await vote(store)
     }
-    assert.ok(store.bytes < most / 10, `${store.bytes} bytes are left`)
-    assert.ok(Math.max(...gone) <= most / 5, gone.join())
-    assert.ok(gone.length <= 8, `${gone.length} pieces`)
+    assert.ok(store.trimReady)
+    await store.append([])
+    assert.ok(!store.trimReady)
     await store.close()
-    const { boundary } = await (await storeOn(disk)).open(ALL)
-    assert.ok(boundary.index > 4500, `it begins behind ${boundary.index}`)
+    assert.deepEqual((await (await storeOn(disk)).open(ALL)).boundary, positionAt(LOG, 12))
   })
 
-  it('frees its space once enough has been trimmed', async () => {
-    const ranges: [Uint8Array, Uint8Array][] = []
-    const disk = new MemoryDisk()
-    const database = await disk.openDatabase('log', OPTIONS)
-    const compactRange = async (from: Uint8Array, upTo: Uint8Array): Promise<void> =>
-      void ranges.push([from, upTo])
-    const watched: Database = {
-      ...{ compactRange, getSync: (key) => database.getSync(key), get: (key) => database.get(key) },
-      getMany: (keys) => database.getMany(keys),
-      approximateSize: (from, to) => database.approximateSize(from, to),
-      ...{ batch: () => database.batch(), iterator: (range) => database.iterator(range) },
-      ...{ snapshot: () => database.snapshot(), close: () => database.close() },
-    }
-    disk.openDatabase = async () => watched
-    const store = new LevelLogStore({
-      segments: await Segments.open(disk),
-      mark: await Mark.open(disk),
-      path: disk.path,
-    })
-    await store.create('state-1')
+  it('keeps every record for as long as its first rotation takes', async () => {
+    const disk = await written()
+    const store = await storeOn(disk)
     await store.open(ALL)
-    let end = LOG_START
-    for (let mebibytes = 0; mebibytes < 300; mebibytes += 4) {
-      const entries = commands(end, 1, 4, 1024 * 1024)
-      await store.append([write(entries)])
-      end = endOf(entries)
-      store.trim(store.trimPoint(end.index, 8 * 1024 * 1024) ?? LOG_START)
-    }
-    assert.equal(ranges.length, 2)
-    const [[from, upTo]] = ranges as [[Uint8Array, Uint8Array]]
-    assert.ok(Buffer.compare(from, indexKey(1)) <= 0)
-    assert.ok(Buffer.compare(upTo, indexKey(128)) >= 0 && Buffer.compare(upTo, indexKey(160)) < 0)
-    await store.close()
+    disk.syncNames = () => new Promise(() => {})
+    store.trim(store.trimPoint(12, 0)!)
+    for (let i = 0; i < 20; i++) await vote(store)
+    assert.ok(!store.trimReady)
+    disk.crash()
+    Reflect.deleteProperty(disk, 'syncNames')
+    const { boundary, tail } = await (await storeOn(disk)).open(ALL)
+    assert.deepEqual([boundary, tail.length], [LOG_START, 20])
   })
 
   it('is the old one or the new one after a crash at any step of a reset, never a mixture', async () => {
@@ -214,11 +200,13 @@ describe('a trimmed log (§5)', () => {
     ],
   ]
   for (const [what, damage, message] of damages) {
-    it(`is rejected if ${what}`, async () => {
+    it(`is rejected before its first rotation if ${what}`, async () => {
       const disk = await written()
       const store = await storeOn(disk)
       await store.open(ALL)
-      await trimLog(store)
+      // Like a trim of 0.7.0, a reset deletes the records of a log that has never rotated.
+      const reset = { boundary: positionAt(LOG, 12), keepSuffix: true, directory: 'state-1' }
+      await store.append([{ ...write([]), reset }])
       await store.close()
       const database = await disk.openDatabase('log', OPTIONS)
       await damage(database)

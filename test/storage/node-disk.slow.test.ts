@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { before, describe, it } from 'node:test'
@@ -11,9 +11,7 @@ import { DamagedDataError, DiskError, DiskFullError, WrongDirectoryError } from 
 import { openDataDirectory } from '../../src/storage/data-directory.ts'
 import { openFailure, writeFailure } from '../../src/storage/disk-failure.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
-import { run } from '../support/programs.ts'
 
 const N1 = { nodeId: 'n1', clusterName: 'balsa', members: ['n1', 'n2', 'n3'], clock: systemClock() }
 const OPTIONS = { createIfMissing: true, writeBufferSize: 1 << 20, cacheSize: 1 << 20 }
@@ -24,23 +22,6 @@ describe('NodeDisk', () => {
   let count = 0
   before(async () => (base = temporaryDirectory()))
   const newPath = () => join(base, String(++count), 'data')
-
-  it('starts an extra thread for the log, but not for other databases', needs('linux'), async () => {
-    // Threads stay for the life of a process, so this takes a new one.
-    const program = [
-      join(import.meta.dirname, 'count-threads.ts'),
-      newPath(),
-      'state-1',
-      'state-2',
-      'log',
-      'log',
-    ]
-    const counts = JSON.parse(await run(process.execPath, [...RUN_TYPESCRIPT, ...program])) as number[]
-    assert.deepEqual(
-      counts.map((each) => each - counts[0]!),
-      [0, 0, 1, 1],
-    )
-  })
 
   it(
     'keeps every acknowledged append across kill -9, with a log that matches its mark',

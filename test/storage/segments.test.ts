@@ -173,16 +173,11 @@ async function fillUpTo(log: Awaited<ReturnType<typeof openLog>>, segment: numbe
   return all
 }
 
-/**
- * Appends for as long as there is something to trim, as a node does. One batch may not be enough: the slower the disk
- * creates segments, the more records `fillUpTo` writes.
- */
+/** Trims a log that has rotated. */
 async function trimAll(store: LevelLogStore, last: LogPosition): Promise<void> {
   store.trim(store.trimPoint(last.index, 0)!)
-  while (store.bytes > 0) {
-    await until('the next batch to trim', () => store.trimReady)
-    await store.append([])
-  }
+  await store.append([])
+  assert.equal(store.bytes, 0)
 }
 
 function writeAheadOf(directory: string): string {
@@ -233,11 +228,10 @@ describe('a log in segments', () => {
     await store.close()
   })
 
-  it('removes trimmed segments that have more records than one batch trims', async () => {
+  it('trims any number of segments in one batch', async () => {
     const disk = new MemoryDisk()
     const log = await openLog(disk, { isNew: true })
     const entries = await fillUpTo(log, 50)
-    assert.ok(entries.length / 2 > 64)
     await trimAll(log.store, endOf(entries))
     await until('the removal', async () => segmentsIn(await disk.list()).every((it) => it === 0 || it >= 50))
     await log.store.close()
