@@ -1,17 +1,6 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import type { Message } from '../../src/raft/messages.ts'
-import {
-  FORWARD_FEATURE,
-  LIFECYCLE_FEATURE,
-  READ_INDEX_FEATURE,
-  PING_FEATURE,
-  TRANSFER_FEATURE,
-  WRITE_TAG_FEATURE,
-  READ_PIPELINE_FEATURE,
-  RECENT_WAIT_FEATURE,
-  WALL_CLOCK_FEATURE,
-} from '../../src/transport/hello.ts'
 import type { Greeting, Refusal } from '../../src/transport/transport.ts'
 import {
   bigAppend,
@@ -84,22 +73,11 @@ export function transportConformance(
       assert.deepEqual(n2.heard.messages, [heartbeat('n1', 'n2', 1)])
       assert.deepEqual(n1.heard.messages, [heartbeat('n2', 'n1', 2)])
       const [atN1, atN2] = [n1.heard.admitted, n2.heard.admitted]
-      const features = [
-        TRANSFER_FEATURE,
-        READ_INDEX_FEATURE,
-        PING_FEATURE,
-        FORWARD_FEATURE,
-        LIFECYCLE_FEATURE,
-        WRITE_TAG_FEATURE,
-        READ_PIPELINE_FEATURE,
-        RECENT_WAIT_FEATURE,
-        WALL_CLOCK_FEATURE,
-      ]
       assert.deepEqual(atN1, [
-        { id: 'n2', incarnation: 22, clientAddress: 'client of n2', ...SILENT_GREETING, features },
+        { id: 'n2', incarnation: 22, clientAddress: 'client of n2', ...SILENT_GREETING },
       ])
       assert.deepEqual(atN2, [
-        { id: 'n1', incarnation: 11, clientAddress: 'client of n1', ...SILENT_GREETING, features },
+        { id: 'n1', incarnation: 11, clientAddress: 'client of n1', ...SILENT_GREETING },
       ])
       assert.equal(n1.heard.events.filter((event) => event === 'connected n2').length, 1)
     })

@@ -2,9 +2,10 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { ANY_USER } from '../../src/kv/access/permissions.ts'
 import { AccessControl } from '../../src/kv/access/access-control.ts'
+import { NO_TOKENS } from '../../src/kv/access/tokens.ts'
 import { Callers } from '../../src/requests/callers.ts'
 import { hashPassword } from '../../src/wire/access/access-control.ts'
-import { oldToken } from '../../src/wire/access/token.ts'
+import { signedToken, signingKeyOf } from '../../src/wire/access/token.ts'
 import { INVALID_LOGIN } from '../../src/kv/access/identity.ts'
 
 const basicAuth = (text: string) => ({ authorization: `Basic ${Buffer.from(text).toString('base64')}` })
@@ -35,17 +36,20 @@ describe("a node's callers", () => {
 
   it('are authenticated immediately by a token, until it expires or the password changes', (t) => {
     const stored = Buffer.alloc(50, 1)
+    const { id, privateKey, publicKey } = signingKeyOf(Buffer.alloc(32, 1))
+    const origin = { ids: ['a'], keys: [id], cluster: Buffer.alloc(0), index: 0 }
     const source = {
       accessControl: new AccessControl({
         enabled: true,
         changes: 1,
         roles: [],
         users: [{ name: 'web', password: stored, roles: [] }],
+        tokens: { ...NO_TOKENS, keys: [{ id, node: 'n1', publicKey, retiredAtMs: 0, isWithdrawn: false }] },
       }),
     }
     const callers = new Callers(source)
     const bearer = (endsInMs: number) => ({
-      authorization: `Bearer ${oldToken({ name: 'web', expiresAtMs: Date.now() + endsInMs }, stored)}`,
+      authorization: `Bearer ${signedToken({ name: 'web', expiresAtMs: Date.now() + endsInMs }, stored, origin, privateKey)}`,
     })
     const answerTo = (basicAuth: { authorization: string }): string | undefined =>
       source.accessControl.refusalOf(callers.userOf(basicAuth) as string, ANY_USER)?.message

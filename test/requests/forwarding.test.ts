@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { afterEach, describe, it } from 'node:test'
 import { Client, credentials, type ServiceError } from '@grpc/grpc-js'
+import { MIB } from '../../src/common/units.ts'
 import { Channel } from '../../src/rpc/channel.ts'
 import { PeerChannels } from '../../src/requests/peer-channels.ts'
 import { Store } from '../../src/replica/store.ts'
@@ -13,7 +14,7 @@ import { NODE_HEADER, nodeHeaderOf } from '../../src/transport/hello.ts'
 import { PeerGuard } from '../../src/server/peer-guard.ts'
 import { encodeCommand } from '../../src/wire/log/command.ts'
 import { decodeErrorDetail, type ErrorDetail, ERROR_TRAILER } from '../../src/wire/errors/error-detail.ts'
-import { kvMethods, transferMethod } from '../../src/wire/services.ts'
+import { kvMethods, taggedPath, transferMethod } from '../../src/wire/services.ts'
 import { putRequest } from '../../src/wire/commands/put.ts'
 import { testServer } from '../rpc/support.ts'
 import { until } from '../support/until.ts'
@@ -24,7 +25,13 @@ import { ManualClock } from '../support/manual-clock.ts'
 /** A message without fields. */
 const EMPTY = { encode: () => Buffer.alloc(0), decode: () => ({}) }
 
-const LIMITS = { maxKeyBytes: 100, maxValueBytes: 100, maxRequestBytes: 1000 }
+const LIMITS = { maxKeyBytes: 100, maxValueBytes: MIB, maxRequestBytes: 2 * MIB }
+
+/** Too large for the stream that smaller writes share, so it is forwarded as a unary call. */
+const PUT = {
+  ...{ session: 0, sequence: 0, firstUnacked: 0 },
+  operation: { type: 'put', key: Buffer.from('k'), value: Buffer.alloc(MIB / 4) },
+} as const
 
 const closing: (() => void)[] = []
 
@@ -55,7 +62,8 @@ async function listen(
   const server = testServer({ maxRequestBytes: LIMITS.maxRequestBytes, ...more })
   // A stopping node does not wait for another leader, so its clients see the outcome of a single attempt.
   const router = routerOf({ store, applied, channels, isStopping: true })
-  server.addUnaryHandlers(unaryHandlers(router, applied, [KV_METHODS.Put]))
+  const tagged = { ...KV_METHODS.Put, path: taggedPath(KV_METHODS.Put.path) }
+  server.addUnaryHandlers(unaryHandlers(router, applied, [KV_METHODS.Put, tagged]))
   closing.push(() => {
     server.destroy()
     channels.close()
@@ -79,8 +87,7 @@ function put(address: string): Promise<ErrorDetail> {
   const { path, requestSerialize, responseDeserialize } = kvMethods.Put
   const client = new Client(address, credentials.createInsecure(), { 'grpc.use_local_subchannel_pool': 1 })
   closing.push(() => client.close())
-  const operation = { type: 'put', key: Buffer.from('k'), value: Buffer.from('v') } as const
-  const request = putRequest.encode({ session: 0, sequence: 0, firstUnacked: 0, operation })
+  const request = putRequest.encode(PUT)
   return new Promise((resolve, reject) => {
     const answered = (error: ServiceError | null): void => {
       const [trailer] = error?.metadata.get(ERROR_TRAILER) ?? []
@@ -234,8 +241,7 @@ describe('a request that a follower forwards', () => {
       ['RESOURCE_EXHAUSTED', true],
       'the leader’s own word goes on as it is',
     )
-    const operation = { type: 'put', key: Buffer.from('k'), value: Buffer.from('v') } as const
-    const sent = encodeCommand({ session: 0, sequence: 0, firstUnacked: 0, operation })
+    const sent = encodeCommand(PUT)
     assert.deepEqual(
       arrived.map((data) => Buffer.from(data)),
       [Buffer.from(sent)],
@@ -276,7 +282,8 @@ describe('a request that a follower forwards', () => {
     )
     const key = Buffer.from('\x0a\x01k')
     const lease = Buffer.from('\x08\x01')
-    const requests = { Get: key, GetMany: key, Range: '', Rights: '', KeepLeaseAlive: lease, Put: key }
+    const large = putRequest.encode(PUT)
+    const requests = { Get: key, GetMany: key, Range: '', Rights: '', KeepLeaseAlive: lease, Put: large }
     for (const [name, request] of Object.entries(requests)) {
       const { path } = kvMethods[name as keyof typeof requests]
       const call: UnaryCall = {

@@ -17,7 +17,6 @@ import { tagIn } from '../../src/rpc/caller-headers.ts'
 import type { Caller, MessageStream } from '../../src/rpc/message-stream.ts'
 import { status } from '../../src/rpc/status.ts'
 import type { UnaryCall } from '../../src/rpc/unary-call.ts'
-import { FEATURES, FORWARD_FEATURE, WRITE_TAG_FEATURE } from '../../src/transport/hello.ts'
 import { decodeCommand, encodeCommand } from '../../src/wire/log/command.ts'
 import { type ErrorDetail, refusal } from '../../src/wire/errors/error-detail.ts'
 import { decodeClientFrame } from '../../src/wire/exchange/frames.ts'
@@ -52,8 +51,10 @@ class Origin {
   /** The writes that it has appended as leader. */
   readonly appended: PendingWrite[] = []
   readonly fences: { readonly tag: unknown; confirm(index: number): void }[] = []
-  /** The leader's features; undefined while it is disconnected. */
-  features: readonly string[] | undefined = FEATURES
+  /** False while the leader is disconnected. */
+  isConnected = true
+  /** How many attempts were unary calls. */
+  calls = 0
   readonly #events = new ReplicaEvents()
   readonly #breakers: (() => void)[] = []
   #leader: LeaderHint | undefined = { id: 'n1', clientAddress: '', term: 1 }
@@ -64,12 +65,13 @@ class Origin {
     close() {},
     call: (path, _request, _timeoutMs, listener, headers) => {
       assert.equal(path.endsWith('Tagged'), tagIn(new Map(headers)) !== undefined)
+      this.calls++
       this.sent.push(tagIn(new Map(headers))!)
       this.#breakers.push(() => listener.failed(BROKEN, undefined))
       return { abort() {} }
     },
     stream: (path, listener) => {
-      assert.equal(path.endsWith('Tagged'), this.features?.includes(WRITE_TAG_FEATURE))
+      assert.ok(path.endsWith('Tagged'))
       this.#breakers.push(() => listener.closed(BROKEN))
       const send = (frame: Uint8Array): void => {
         for (const { id, tag } of decodeClientFrame(frame).requests)
@@ -100,8 +102,7 @@ class Origin {
       channels: { to: () => this.#channel },
       invoke: (_method, tag) =>
         new Promise((resolve) => this.fences.push({ tag, confirm: (index) => resolve(index as never) })),
-      peerHas: (_id, feature) => this.features?.includes(feature) === true,
-      isConnectedTo: () => this.features !== undefined,
+      isConnectedTo: () => this.isConnected,
       ...deps,
     })
   }
@@ -161,11 +162,11 @@ class Origin {
 
 for (const method of WRITES) {
   describe(`${method.name} without a response from the leader`, () => {
-    for (const [route, features] of Object.entries({ stream: FEATURES, call: [WRITE_TAG_FEATURE] })) {
+    // A node's own commands do not share the stream of its clients.
+    for (const route of method.kind === 'command' ? ['stream', 'call'] : ['call']) {
       it(`is resent by ${route} once a later term shows that it was lost, until it is applied`, async () => {
         const node = new Origin()
-        node.features = features
-        const responses = await node.lose(method)
+        const responses = await node.lose(method, { isNode: route === 'call' && method.kind === 'command' })
         node.applyEntry({ ...node.sent[0]!, origin: 1 })
         await node.clock.advance(500)
         assert.equal(node.sent.length, 1)
@@ -175,6 +176,7 @@ for (const method of WRITES) {
         await node.elect('n1')
         assert.deepEqual([responses, node.sent.map(({ term }) => term)], [[DONE], [1, 2]])
         assert.deepEqual([node.host.observer.meter.resentWrites, node.clock.timerCount], [1, 0])
+        assert.equal(node.calls, route === 'call' ? 2 : 0)
       })
     }
 
@@ -228,12 +230,6 @@ for (const method of WRITES) {
         assert.deepEqual([responses, node.sent.length, node.clock.timerCount], [[UNKNOWN], 1, 0])
       })
     }
-
-    it('has an unknown outcome if the leader ignores tags', async () => {
-      const node = new Origin()
-      node.features = [FORWARD_FEATURE]
-      assert.deepEqual(await node.lose(method), [UNKNOWN])
-    })
   })
 
   describe(`${method.name} with a tag`, () => {
@@ -258,11 +254,11 @@ for (const method of WRITES) {
 
     it('waits until the leader is connected', async () => {
       const node = new Origin()
-      node.features = undefined
+      node.isConnected = false
       const responses = node.submit(method)
       await node.clock.advance(100)
       assert.equal(node.sent.length, 0)
-      node.features = FEATURES
+      node.isConnected = true
       await node.clock.advance(25)
       assert.deepEqual([responses, node.sent.map(({ term }) => term)], [[], [1]])
     })

@@ -22,14 +22,13 @@ import { encodeCommand } from '../../src/wire/log/command.ts'
 import { type ErrorDetail, refusal } from '../../src/wire/errors/error-detail.ts'
 import { encodeClientFrame, encodeClientHello } from '../../src/wire/exchange/frames.ts'
 import { hashPassword } from '../../src/wire/access/access-control.ts'
-import { forwardMethod } from '../../src/wire/services.ts'
+import { forwardMethod, taggedPath } from '../../src/wire/services.ts'
 import type { Command, CommandResult, Operation } from '../../src/wire/types.ts'
 import { ManualClock } from '../support/manual-clock.ts'
 import { until } from '../support/until.ts'
 import { TestLog } from './support/applied.ts'
 import { CLUSTER, hostOf, routerOf } from './support/router.ts'
 import type { RequestObserver } from '../../src/telemetry/observer.ts'
-import { FORWARD_FEATURE } from '../../src/transport/hello.ts'
 
 const LEADER: LeaderHint = { id: 'n1', clientAddress: '', term: 3 }
 const DONE: CommandResult = { revision: 9, succeeded: true, current: undefined, session: 0 }
@@ -75,12 +74,13 @@ class Pair {
   readonly writes: Pending<CommandResult>[] = []
   readonly frames: Uint8Array[] = []
   readonly streams: MessageListener[] = []
+  readonly streamPaths: string[] = []
   readonly calls: { path: string; listener: CallListener }[] = []
   readonly commits: [term: number, index: number][] = []
   readonly leaderLog = new TestLog()
   readonly followerLog = new TestLog()
   hint: LeaderHint | undefined = LEADER
-  isOld = false
+  isConnected = true
   certified: string[] | undefined = ['n2']
 
   readonly leader = hostOf({
@@ -98,7 +98,7 @@ class Pair {
       return { abort() {} }
     },
     stream: (path, listener) => {
-      assert.equal(path, forwardMethod.path)
+      this.streamPaths.push(path)
       this.streams.push(listener)
       const send = (frame: Uint8Array): void => listener.message(frame)
       const incoming = Object.assign(new Incoming(), { certified: this.certified, peerName: 'n2', send })
@@ -116,13 +116,13 @@ class Pair {
     ...{ id: 'n2', clock: this.clock, applied: this.followerLog, leader: () => this.hint },
     store: { write: (_command, request) => request.fail(refusal('ABORTED', 'executed at n2')) },
     channels: { to: () => this.#channel },
-    peerHas: (_id, feature) => !this.isOld && feature === FORWARD_FEATURE,
+    isConnectedTo: () => this.isConnected,
     learnCommit: (term, index) => void this.commits.push([term, index]),
   })
 
   /** Writes through the follower. Returns the responses, which come later. */
-  write(caller: Caller = {}, operation = PUT): string[] {
-    const outcome = new Outcome()
+  write(caller: Caller = {}, operation = PUT, leaderWaitMs = 5000): string[] {
+    const outcome = Object.assign(new Outcome(), { leaderWaitMs })
     this.follower.submit(methodOfWrite(operation), commandOf(operation), caller, outcome)
     return outcome.responses
   }
@@ -158,7 +158,10 @@ describe('writes that a follower forwards', () => {
     assert.deepEqual(outcomes, [[], ['PERMISSION_DENIED, not executed'], ['ok']])
     pair.write()
     await pair.clock.settle()
-    assert.deepEqual([pair.frames.length, pair.streams.length, pair.calls], [2, 1, []])
+    assert.deepEqual(
+      [pair.frames.length, pair.streamPaths, pair.calls],
+      [2, [taggedPath(forwardMethod.path)], []],
+    )
   })
 
   it('have no certificate name if the follower has no certificate itself', async () => {
@@ -199,23 +202,32 @@ describe('writes that a follower forwards', () => {
     assert.deepEqual([responses, pair.failures], [['TIMEOUT, unknown'], ['TIMEOUT']])
   })
 
-  it('have an unknown outcome if the stream breaks after they were sent without a tag, and are retried only if they were not', async () => {
+  it('have an unknown outcome if the stream breaks after they were sent and the log shows nothing, and are retried if they were not sent', async () => {
     const pair = new Pair()
     const sent = pair.write({ peerName: 'sent' })
     await pair.clock.settle()
     const retried = pair.write({ peerName: 'retried' })
-    const impatient = Object.assign(new Outcome(), { leaderWaitMs: 0 })
-    pair.follower.submit(KV_METHODS.Put, commandOf(PUT), { peerName: 'impatient' }, impatient)
     pair.streams[0]!.closed(BROKEN)
     await pair.clock.advance(1000)
     assert.deepEqual([pair.users, pair.streams.length], [['sent', 'retried'], 2])
     pair.writes[1]!.succeed(DONE)
     await pair.clock.advance(10_000)
-    assert.deepEqual(
-      [sent, retried, impatient.responses],
-      [['UNAVAILABLE, unknown'], ['ok'], ['UNAVAILABLE, not executed']],
-    )
-    assert.equal((pair.follower.observer as RequestObserver).meter.countOf('Put'), 3)
+    assert.deepEqual([sent, retried], [['UNAVAILABLE, unknown'], ['ok']])
+    assert.equal((pair.follower.observer as RequestObserver).meter.countOf('Put'), 2)
+    assert.deepEqual(pair.failures, ['UNAVAILABLE'])
+  })
+
+  it('have no tag if their callers do not wait for a leader, and then fail as soon as the stream breaks', async () => {
+    const pair = new Pair()
+    const sent = pair.write({ peerName: 'sent' }, PUT, 0)
+    await pair.clock.settle()
+    const unsent = pair.write({ peerName: 'unsent' }, PUT, 0)
+    pair.streams[0]!.closed(BROKEN)
+    await pair.clock.settle()
+    assert.deepEqual([sent, unsent], [['UNAVAILABLE, unknown'], ['UNAVAILABLE, not executed']])
+    await pair.clock.advance(10_000)
+    assert.deepEqual([pair.users, pair.streamPaths], [['sent'], [forwardMethod.path]])
+    assert.equal((pair.follower.observer as RequestObserver).meter.countOf('Put'), 2)
     assert.deepEqual(pair.failures, ['UNAVAILABLE', 'UNAVAILABLE'])
   })
 
@@ -230,14 +242,14 @@ describe('writes that a follower forwards', () => {
     assert.deepEqual(failuresAt(pair.follower), ['ABORTED'])
   })
 
-  it('are unary calls if they are large, or if the leader runs an older release', async () => {
+  it('are unary calls if they are large, or if they cannot wait for a leader that is not connected', async () => {
     const pair = new Pair()
     const large = pair.write({}, { type: 'put', key, value: Buffer.alloc(256 * 1024) })
-    pair.isOld = true
-    const small = pair.write()
+    pair.isConnected = false
+    const small = pair.write({}, PUT, 0)
     await pair.clock.settle()
     const { path, response } = KV_METHODS.Put
-    assert.deepEqual([pair.calls.map((call) => call.path), pair.streams], [[path, path], []])
+    assert.deepEqual([pair.calls.map((call) => call.path), pair.streams], [[taggedPath(path), path], []])
     pair.calls[0]!.listener.failed(BROKEN, undefined)
     pair.calls[1]!.listener.succeeded(response.encode(DONE), undefined)
     await pair.clock.advance(10_000)

@@ -144,7 +144,7 @@ describe('an embedded node', () => {
   })
 
   it('reports the feature level that it was given', async () => {
-    await using node = await start({}, { featureLevel: 9 })
-    assert.equal(node.featureLevel, 9)
+    await using node = await start({}, { featureLevel: 19 })
+    assert.equal(node.featureLevel, 19)
   })
 })

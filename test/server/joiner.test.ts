@@ -2,12 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { UnreachedError } from '../../src/client/network/unary-call.ts'
 import { resolveConfig } from '../../src/config/config.ts'
-import {
-  InvalidArgumentError,
-  ResourceExhaustedError,
-  UnauthenticatedError,
-  UnavailableError,
-} from '../../src/common/errors.ts'
+import { ResourceExhaustedError, UnauthenticatedError, UnavailableError } from '../../src/common/errors.ts'
 import { Lineage } from '../../src/kv/history/lineage.ts'
 import { Joiner, type JoinerDeps, type JoiningNode } from '../../src/server/joiner.ts'
 import { clusterToJoin, newIdentity } from '../../src/storage/identity.ts'
@@ -200,16 +195,6 @@ describe('Joiner', () => {
     await fixture.clock.advance(10_000)
     assert.equal(requests, 2)
     assert.match(fixture.logged[0]!, /wrong password.*BALSA_USER/)
-  })
-
-  it('explains what to do if the leader predates self-repair', async () => {
-    const fixture = new Fixture()
-    fixture.change = (_action, endpoint) => {
-      throw new InvalidArgumentError(`${endpoint}: unknown action`, { diagnosis: 'JOIN_UNSUPPORTED' })
-    }
-    fixture.join()
-    await fixture.clock.settle()
-    assert.match(fixture.logged[0]!, /does not support self-repair.*balsa members replace n1/)
   })
 
   it('never asks to join a cluster of another lineage, or one that lacks its committed membership', async () => {

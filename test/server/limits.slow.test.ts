@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BalsaClient } from '../../src/client/client.ts'
-import { Level } from '../../src/kv/feature-level.ts'
 import { allFeatures, LiveCluster, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
@@ -46,24 +45,5 @@ describe('request limits', () => {
     const key = 'k'.repeat(60_000)
     await client.put(key, Buffer.alloc(12 * MIB))
     assert.equal((await client.get(key))?.value.length, 12 * MIB)
-  })
-
-  it('reject keys that a member running the first release could not read', async () => {
-    const key = 'k'.repeat(4097)
-    await using node = await startLiveNode({}, undefined, Level.Rights)
-    await using client = new BalsaClient({ endpoints: [node.clientAddress], timeoutMs: 30_000 })
-    await client.put(key.slice(1), 'v'.repeat(5000))
-    const soon = { timeoutMs: 200 }
-    const writes = [
-      client.put(key, '', soon),
-      client.putMany([[key, '']], soon),
-      client.transaction({ then: [{ put: key, value: '' }] }, soon),
-    ]
-    await Promise.all(writes.map((write) => assert.rejects(write)))
-    assert.equal(await client.get(key), undefined)
-
-    await using raised = await startLiveNode({ maxKeyBytes: '8KiB' }, undefined, Level.Rights)
-    await using other = new BalsaClient({ endpoints: [raised.clientAddress], timeoutMs: 30_000 })
-    await other.put(key, '')
   })
 })

@@ -29,7 +29,7 @@ const ELECTION_MS = 300
 const GARBAGE = Buffer.from('this is not protobuf')
 const hello = (from: string, to: string, protocol = PEER_PROTOCOL): Uint8Array =>
   encodeHello(
-    helloTo({ id: from, incarnation: 1, clientAddress: '', clusterId: CLUSTER, protocol, features: [] }, to, {
+    helloTo({ id: from, incarnation: 1, clientAddress: '', clusterId: CLUSTER, protocol }, to, {
       starts: [],
       inMajority: false,
       isNew: false,
@@ -224,20 +224,6 @@ describe('the gRPC transport', () => {
     assert.match(n2.heard.events.at(-1)!, /^lost n1: n1 is not keeping up/)
     call.resume()
     await lab.until('the dialer is told', () => error() !== undefined)
-  })
-
-  it('drops the reply to a read index request if the peer has been rolled back since', async (t) => {
-    const n2 = await lab.start('n2', { electionMs: 60_000 })
-    const { call, frames } = rawDialer(t, 'n2')
-    call.write(hello('n1', 'n2'))
-    await lab.until('it says Hello', () => frames.length === 1)
-    call.write(Buffer.alloc(0))
-    await lab.until('it is connected', () => n2.heard.isConnected('n1'))
-    const reply = { from: 'n2', to: 'n1', term: 1, context: 1, index: 1, leaderCommit: 1 }
-    n2.transport.send([{ type: 'readIndexReply', ...reply }, heartbeat('n2', 'n1', 1)])
-    const received = () => frames.slice(1).flatMap((frame) => decodePeerFrame(frame).messages)
-    await lab.until('a message arrives', () => received().length > 0)
-    assert.deepEqual(received(), [heartbeat('n2', 'n1', 1)])
   })
 
   it('survives a dialer that sends garbage, as its first frame or later', async (t) => {

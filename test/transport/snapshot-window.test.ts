@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Dial, MessageStream } from '../../src/rpc/message-stream.ts'
-import { FEATURES, helloTo, PEER_PROTOCOL } from '../../src/transport/hello.ts'
+import { helloTo, PEER_PROTOCOL } from '../../src/transport/hello.ts'
 import { SnapshotStreams } from '../../src/transport/snapshots.ts'
 import { MAX_CHUNKS_IN_FLIGHT } from '../../src/transport/transport.ts'
 import { encodeSnapshotFrame, type SnapshotFrame } from '../../src/wire/peers/snapshot-frame.ts'
@@ -15,7 +15,7 @@ const handler = new Recorder()
 
 function identity(id: string) {
   const clusterId = new Uint8Array(16)
-  return { id, incarnation: 1, clientAddress: '', clusterId, protocol: PEER_PROTOCOL, features: FEATURES }
+  return { id, incarnation: 1, clientAddress: '', clusterId, protocol: PEER_PROTOCOL }
 }
 
 /** Sends an endless snapshot over 30 ms for three seconds. Then the receiver's disk hangs. */
@@ -69,7 +69,7 @@ describe("a snapshot's window", () => {
     assert.ok(link.maxQueueMs * link.bytesPerMs < 1.01 * MIB)
   })
 
-  it('stays below the 8 MiB that release 0.4.0 queues, with the largest chunks', async () => {
+  it('stays below 8 MiB, with the largest chunks', async () => {
     const chunkBytes = 530_000
     const bytes = (await transfer(10_000, { chunkBytes })).queued * chunkBytes
     assert.ok(bytes > 4 * MIB && bytes < 8 * MIB, `${bytes}`)

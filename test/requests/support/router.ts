@@ -40,7 +40,6 @@ export interface NodeDeps extends Partial<Omit<RouterDeps, 'channels' | 'replica
   readonly leader?: () => LeaderHint | undefined
   readonly isLagging?: boolean
   readonly ancestors?: Uint8Array[]
-  readonly peerHas?: RouterDeps['replica']['peerHas']
   readonly learnCommit?: RouterDeps['replica']['learnCommit']
 }
 
@@ -80,7 +79,6 @@ export function hostOf(
     cluster: { clusterId: CLUSTER, ancestors: deps.ancestors ?? [] },
     memberChanges: { clientAddresses: () => [] } as unknown as ExchangeHost['replica']['memberChanges'],
     leaderHint: leader,
-    peerHas: deps.peerHas ?? (() => false),
     learnCommit: deps.learnCommit ?? (() => {}),
     get status() {
       const hint = leader()

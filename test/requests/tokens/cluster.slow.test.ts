@@ -3,9 +3,8 @@ import { cpSync, existsSync, readFileSync, statSync, writeFileSync } from 'node:
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import type { Login } from '../../../src/client/access/credentials.ts'
-import { BalsaClient, type TokenStatus } from '../../../src/index.ts'
+import { BalsaClient } from '../../../src/index.ts'
 import { TOKEN_ACTIONS } from '../../../src/kv/access/tokens.ts'
-import { Level } from '../../../src/kv/feature-level.ts'
 import { TOKEN_KEY_FILE } from '../../../src/storage/token-key-file.ts'
 import { type AccessChange, hashPassword, NO_CHANGE } from '../../../src/wire/access/access-control.ts'
 import { changeRightsMethod } from '../../../src/wire/services.ts'
@@ -77,11 +76,6 @@ async function accepts(
   return response.ok
 }
 
-async function statusOf(node: Node): Promise<TokenStatus> {
-  await using client = clientOf(node)
-  return (await client.accessControl({ tokens: true })).tokens!
-}
-
 const keyOf = (token: string): string => parseToken(token)!.keys[0]!
 
 /** Also finds it in base64, at any alignment. */
@@ -144,37 +138,6 @@ describe('a backup, an archive, or a cluster restored from them', () => {
     await enable(node)
     await assertCopiesLogNobodyIn(node, data, await startArchive(node))
   })
-
-  for (const end of ['after 30 days', 'on request'])
-    it(`logs nobody in to an upgraded cluster ${end}`, async (t) => {
-      const data = temporaryDirectory()
-      await using held = await startLiveNode({ data, maxFeatureLevel: `${Level.SignedTokens - 1}` })
-      await enable(held)
-      const archive = await startArchive(held)
-      const forged = forgedToken('root', HASH, Date.now() + 2 * MAX_TOKEN_TTL_MS)
-      const [old, revoked] = [[forged, await logIn(held)], await issue(held)]
-      await held.stop()
-      assert.ok(!existsSync(join(data, TOKEN_KEY_FILE)))
-
-      await using node = await startLiveNode({ data })
-      await allFeatures([node])
-      old.push(await issue(node, { token: forged }))
-      await asRoot(node, 'user', 'revoke-token', revoked)
-      for (const token of [...old, revoked]) assert.equal(await accepts(node, token), token !== revoked)
-      assert.match(await asRoot(node, 'auth', 'status'), /accepted until \d{4}-/)
-      if (end === 'on request') await asRoot(node, 'auth', 'refuse-old-tokens')
-      else {
-        const now = Date.now.bind(Date)
-        const { mock } = t.mock.method(Date, 'now', () => now() + MAX_TOKEN_TTL_MS)
-        assert.ok(!(await accepts(node, forged)))
-        await until('the entry', async () => !(await statusOf(node)).oldTokens!.accepted)
-        mock.restore()
-        // Its timestamps are now in the future.
-        await asRoot(node, 'archive', 'stop')
-      }
-      for (const token of old) assert.ok(!(await accepts(node, token)))
-      await assertCopiesLogNobodyIn(node, data, end === 'on request' ? archive : await startArchive(node))
-    })
 })
 
 describe("a node's key", () => {
@@ -216,11 +179,11 @@ describe("a node's key", () => {
     assert.ok(await accepts(n1, await logIn(n1), true))
   })
 
-  it('cannot be added or retired by a client', async () => {
+  it("cannot be added or retired by a client, which can request none of a node's actions", async () => {
     await using node = await startLiveNode()
     await allFeatures([node])
     for (const action of TOKEN_ACTIONS)
-      if (!['revokeToken', 'withdrawTokenKey', 'refuseOldTokens'].includes(action))
+      if (!['revokeToken', 'withdrawTokenKey'].includes(action))
         await assert.rejects(change(node, { action, tokens: { atMs: 1 } }), { code: 'PERMISSION_DENIED' })
     await assert.rejects(change(node, { action: 'disable', token: 'a' }), { code: 'INVALID_ARGUMENT' })
   })
@@ -235,7 +198,6 @@ describe('revoking a token', () => {
     while (chain.length < MAX_TOKEN_IDS + 2) chain.push(await issue(node, { token: chain.at(-1)! }))
     await using ann = clientOf(node, { ...ROOT, user: 'ann' })
     await assert.rejects(ann.revokeToken(chain[0]!), { code: 'PERMISSION_DENIED' })
-    await assert.rejects(ann.refuseOldTokens(), { code: 'PERMISSION_DENIED' })
     const { token } = await ann.issueToken()
     for (const wrong of ['a.b.c', token.slice(0, -4), token.replace('.', '.1')])
       await assert.rejects(ann.revokeToken(wrong), { code: 'INVALID_ARGUMENT' })

@@ -21,7 +21,7 @@ for (const operation of ['read', 'write'])
           accessControl,
           randomBytes,
           events: { onError: assert.ifError },
-          machine: { accessControl, featureLevel: Infinity },
+          machine: { accessControl },
           wallClock: {
             bounds: () => ({ state: 'steady', nowMs: 1, earliestMs: 1, latestMs: 1, majorityMs: 1 }),
           },

@@ -17,7 +17,7 @@ import {
   MAX_TOKEN_KEYS,
   withOldTokens,
 } from '../../../src/kv/access/tokens.ts'
-import { Level } from '../../../src/kv/feature-level.ts'
+import { OLDEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import type { HeldLease } from '../../../src/kv/types.ts'
 import { Callers } from '../../../src/requests/callers.ts'
 import { MAX_BAD_SIGNATURES } from '../../../src/requests/tokens/verifier.ts'
@@ -26,7 +26,6 @@ import type { Revocation, TokenChange } from '../../../src/wire/access/token-tab
 import {
   isTokenLease,
   MAX_TOKEN_TTL_MS,
-  oldToken,
   parseToken,
   signedToken,
   signingKeyOf,
@@ -53,13 +52,12 @@ function signed(claims: TokenClaims, origin: Partial<TokenOrigin> = {}, key = KE
   )
 }
 
-/** A node of a cluster that has just been upgraded. */
+/** A node of a cluster that has just been upgraded, so its state still has `acceptsOld`. */
 class Node {
   nowMs = NOW
   lease: bigint | undefined
   accessControl = AccessControl.NONE
   readonly machine = {
-    featureLevel: Level.SignedTokens,
     applied: { index: 1 },
     lineage: { identity: CLUSTER },
     leases: { find: (id: bigint) => (id === this.lease ? ({} as HeldLease) : undefined) },
@@ -110,92 +108,95 @@ class Node {
   }
 }
 
-for (const [kind, issue] of Object.entries({ signed, old: (claims: TokenClaims) => oldToken(claims, HASH) }))
-  describe(`a token of the ${kind} kind`, () => {
-    const token = issue(ANNE)
+describe('a token', () => {
+  const token = signed(ANNE)
 
-    it('identifies its user until the expiry in its second field', () => {
-      assert.match(token, new RegExp(`^[\\w-]+\\.${END / 1000}\\.[\\w-]+$`))
-      const node = new Node()
-      node.nowMs = END - 1
-      assert.equal(node.userOf(token), ANNE.name)
-      node.nowMs = END
-      assert.equal(node.userOf(token), EXPIRED_TOKEN)
-    })
+  it('identifies its user until the expiry in its second field', () => {
+    assert.match(token, new RegExp(`^[\\w-]+\\.${END / 1000}\\.[\\w-]+$`))
+    const node = new Node()
+    node.nowMs = END - 1
+    assert.equal(node.userOf(token), ANNE.name)
+    node.nowMs = END
+    assert.equal(node.userOf(token), EXPIRED_TOKEN)
+  })
 
-    it("keeps no views of Node's buffer pool while it is cached", async () => {
-      const node = new Node()
-      await assertKeepsNoPools((i) => {
-        assert.equal(node.userOf(issue({ ...ANNE, expiresAtMs: END + i * 1000 })), ANNE.name)
-        return node
-      })
-    })
-
-    it('lives as long as its lease if it is renewable', () => {
-      const [node, renewable] = [new Node(), issue({ ...ANNE, isRenewable: true })]
-      node.lease = node.callers.tokenOf({ authorization: `Bearer ${renewable}` })!.lease!
-      assert.ok(isTokenLease(node.lease) && node.lease < 2n ** 63n)
-      node.nowMs = END
-      assert.equal(node.userOf(renewable), ANNE.name)
-      node.lease = undefined
-      assert.equal(node.userOf(renewable), EXPIRED_TOKEN)
-    })
-
-    it('ends with its password or its user', () => {
-      for (const [password, name] of [[OTHER_HASH], [Buffer.alloc(0)], [HASH, 'another']] as const) {
-        const node = new Node()
-        assert.equal(node.userOf(token), ANNE.name)
-        node.setPassword(password, name)
-        assert.equal(node.userOf(token), INVALID_TOKEN)
-      }
-    })
-
-    it('is invalid if any part is changed', () => {
-      const node = new Node()
-      node.machine.applied.index = Infinity
-      const letters = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_'
-      const changed = [...token].flatMap((letter, at) => [
-        token.slice(0, at) + letters[(letters.indexOf(letter) + 1) % 64]! + token.slice(at + 1),
-        token.slice(0, at),
-      ])
-      const expiries = [token.replace('.', '.0'), token.replace(/\.\d+/, '$&+')]
-      for (const text of [...changed, ...expiries, `${token}A`, `${token}.`, `${token}\n`])
-        assert.equal(node.userOf(text), INVALID_TOKEN, text)
-    })
-
-    it('counts as revoked even after its expiry and a change of password', () => {
-      for (const revoke of [
-        (node: Node) => node.revoke(parseToken(token)!.ids[0]!),
-        (node: Node) =>
-          node.apply(kind === 'old' ? 'refuseOldTokens' : 'withdrawTokenKey', { keyId: KEY.id }),
-      ]) {
-        const node = new Node()
-        assert.equal(node.userOf(token), ANNE.name)
-        revoke(node)
-        assert.equal(node.userOf(token), REVOKED_TOKEN)
-        node.nowMs = END
-        node.setPassword(OTHER_HASH)
-        assert.equal(node.userOf(token), REVOKED_TOKEN)
-      }
+  it("keeps no views of Node's buffer pool while it is cached", async () => {
+    const node = new Node()
+    await assertKeepsNoPools((i) => {
+      assert.equal(node.userOf(signed({ ...ANNE, expiresAtMs: END + i * 1000 })), ANNE.name)
+      return node
     })
   })
+
+  it('lives as long as its lease if it is renewable', () => {
+    const [node, renewable] = [new Node(), signed({ ...ANNE, isRenewable: true })]
+    node.lease = node.callers.tokenOf({ authorization: `Bearer ${renewable}` })!.lease!
+    assert.ok(isTokenLease(node.lease) && node.lease < 2n ** 63n)
+    node.nowMs = END
+    assert.equal(node.userOf(renewable), ANNE.name)
+    node.lease = undefined
+    assert.equal(node.userOf(renewable), EXPIRED_TOKEN)
+  })
+
+  it('ends with its password or its user', () => {
+    for (const [password, name] of [[OTHER_HASH], [Buffer.alloc(0)], [HASH, 'another']] as const) {
+      const node = new Node()
+      assert.equal(node.userOf(token), ANNE.name)
+      node.setPassword(password, name)
+      assert.equal(node.userOf(token), INVALID_TOKEN)
+    }
+  })
+
+  it('is invalid if any part is changed', () => {
+    const node = new Node()
+    node.machine.applied.index = Infinity
+    const letters = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_'
+    const changed = [...token].flatMap((letter, at) => [
+      token.slice(0, at) + letters[(letters.indexOf(letter) + 1) % 64]! + token.slice(at + 1),
+      token.slice(0, at),
+    ])
+    const expiries = [token.replace('.', '.0'), token.replace(/\.\d+/, '$&+')]
+    for (const text of [...changed, ...expiries, `${token}A`, `${token}.`, `${token}\n`])
+      assert.equal(node.userOf(text), INVALID_TOKEN, text)
+  })
+
+  it('counts as revoked even after its expiry and a change of password', () => {
+    for (const revoke of [
+      (node: Node) => node.revoke(parseToken(token)!.ids[0]!),
+      (node: Node) => node.apply('withdrawTokenKey', { keyId: KEY.id }),
+    ]) {
+      const node = new Node()
+      assert.equal(node.userOf(token), ANNE.name)
+      revoke(node)
+      assert.equal(node.userOf(token), REVOKED_TOKEN)
+      node.nowMs = END
+      node.setPassword(OTHER_HASH)
+      assert.equal(node.userOf(token), REVOKED_TOKEN)
+    }
+  })
+})
 
 describe('a node that checks tokens', () => {
-  it('refuses one for a user without a password', () => {
+  it('refuses one without a signature, and one that was issued with such a token, although 0.7.0 would not', () => {
     const node = new Node()
-    node.setPassword(Buffer.alloc(0))
-    assert.equal(node.userOf(forgedToken(ANNE.name, Buffer.alloc(0), END)), INVALID_TOKEN)
+    assert.ok(node.accessControl.table.tokens!.acceptsOld)
+    for (const mark of ['', '+'])
+      assert.equal(node.userOf(forgedToken(ANNE.name, HASH, END, mark)), INVALID_TOKEN)
+    // 0.7.0 lists the key of an unsigned parent as `old`.
+    assert.equal(node.userOf(signed(ANNE, { ids: ['a', 'b'], keys: [KEY.id, 'old'] })), INVALID_TOKEN)
+    assert.equal(node.userOf(signed(ANNE, { ids: ['a', 'b'] })), ANNE.name)
   })
 
-  it('refuses one whose MAC was updated for a new password', () => {
-    const node = new Node()
-    node.setPassword(OTHER_HASH)
-    const token = parseToken(signed(ANNE))!
-    const [name, expiry, encoded] = token.text.split('.')
-    const proof = Buffer.from(encoded!, 'base64url')
-    proof.set(macWith(OTHER_HASH, Buffer.concat([token.signed, token.signature])), proof.length - 32)
-    assert.equal(node.userOf(`${name}.${expiry}.${proof.toString('base64url')}`), INVALID_TOKEN)
-  })
+  for (const [what, hash] of Object.entries({ 'a new password': OTHER_HASH, 'no password': Buffer.alloc(0) }))
+    it(`refuses one whose MAC was updated for ${what}`, () => {
+      const node = new Node()
+      node.setPassword(hash)
+      const token = parseToken(signed(ANNE))!
+      const [name, expiry, encoded] = token.text.split('.')
+      const proof = Buffer.from(encoded!, 'base64url')
+      proof.set(macWith(hash, Buffer.concat([token.signed, token.signature])), proof.length - 32)
+      assert.equal(node.userOf(`${name}.${expiry}.${proof.toString('base64url')}`), INVALID_TOKEN)
+    })
 
   it('stops verifying a flood of bad signatures, but serves known tokens and other users', async () => {
     const node = new Node()
@@ -230,7 +231,6 @@ describe('a node that checks tokens', () => {
 describe('the table of keys and revocations', () => {
   it('keeps a retired key for 30 days, and a bounded number of them', () => {
     const node = new Node()
-    node.apply('refuseOldTokens')
     node.addKey(OTHER_KEY)
     assert.equal(node.userOf(signed(ANNE)), ANNE.name)
     node.nowMs += MAX_TOKEN_TTL_MS
@@ -269,6 +269,6 @@ describe('the table of keys and revocations', () => {
     assert.ok(node.addKey(OTHER_KEY) && node.revoke('a'))
     assert.ok(node.accessControl.size > MAX_ACCESS_CONTROL_BYTES)
     const change = { ...NO_CHANGE, action: 'addRole', role: 'a' }
-    assert.ok(applyAccessChange(node.accessControl, change, Level.SignedTokens) instanceof AccessControl)
+    assert.ok(applyAccessChange(node.accessControl, change, OLDEST_LEVEL) instanceof AccessControl)
   })
 })

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { inspect } from 'node:util'
 import { ClockWitness, PROBATION_MS } from '../../../src/common/clock-witness.ts'
 import { AccessControl, ROOT } from '../../../src/kv/access/access-control.ts'
-import { applyTokenChange, NO_TOKENS } from '../../../src/kv/access/tokens.ts'
+import { applyTokenChange } from '../../../src/kv/access/tokens.ts'
 import type { Replica } from '../../../src/replica/replica.ts'
 import type { Request } from '../../../src/requests/request.ts'
 import { loggedTokenChange } from '../../../src/requests/tokens/changes.ts'
@@ -114,25 +114,19 @@ describe('a leader whose steady clock differs from the majority', () => {
     ['its own', YEAR_MS, 0],
     ["the majority's", 0, YEAR_MS],
   ] as const)
-    it(`drops nothing, and accepts the old kind, while only ${who} is ahead`, () => {
+    it(`drops nothing while only ${who} is ahead`, () => {
       const leader = new Leader()
-      const { machine } = leader
       leader.revoke('a')
       leader.addKey(1)
-      const { table } = machine.accessControl
-      const tokens = { ...NO_TOKENS, ...table.tokens, acceptsOld: true, oldUntilMs: START + YEAR_MS / 2 }
-      machine.accessControl = new AccessControl({ ...table, tokens })
       leader.majorityOffsetMs = majorityMs
       leader.setClock(ownMs)
       leader.pass(PROBATION_MS)
       leader.revoke('b', 1)
       assert.deepEqual(leader.kept, [['a', 'b'], 2])
-      assert.ok(machine.accessControl.table.tokens!.acceptsOld)
       leader.majorityOffsetMs = YEAR_MS
       leader.setClock(YEAR_MS)
       leader.pass(PROBATION_MS)
       assert.equal(leader.kept[1], 1)
-      assert.ok(!machine.accessControl.table.tokens!.acceptsOld)
     })
 
   it('retires no key while only its own clock says that another one is overdue', () => {
