@@ -58,6 +58,9 @@ describe('applying entries', () => {
 
   it('yields to the driver between slow entries, and responds to each once it is applied', async () => {
     const driven = await DriverFixture.leading()
+    // Only the first write needs a stamp.
+    driven.driver.write(new RecordedWrite('first'))
+    await driven.clock.settle()
     const writes = Array.from({ length: 5 }, (_, i) => new RecordedWrite(`k${i}`))
     const answered = (): number => writes.filter(({ responses }) => responses.length > 0).length
     const seen: number[] = []

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { BrokenInvariantError, DiskError } from '../../src/common/errors.ts'
-import { LOG_START } from '../../src/raft/types.ts'
+import { EntryKind, LOG_START } from '../../src/raft/types.ts'
 import {
   BURST_WRITES,
   LONG_BURST_DELAY_MS,
@@ -9,7 +9,14 @@ import {
   PAUSE_MS,
 } from '../../src/replica/writes/commit-notifier.ts'
 import { sealEntries } from '../../src/wire/log/entry.ts'
-import { DriverFixture, RecordedRead, RecordedWrite, TICK_MS } from './support/driven.ts'
+import {
+  DriverFixture,
+  FIRST_WRITE_INDEX,
+  FOUNDED_INDEX,
+  RecordedRead,
+  RecordedWrite,
+  TICK_MS,
+} from './support/driven.ts'
 
 const THREE = ['n1', 'n2', 'n3']
 const MiB = 1024 * 1024
@@ -23,9 +30,11 @@ describe('the followers', () => {
     const driven = await DriverFixture.leading(THREE)
     const { driver, clock } = driven
     const reply = { type: 'appendReply', from: 'n3', to: 'n1', term: driver.status.term } as const
-    driver.receive([{ ...reply, success: true, matchIndex: 1, conflictIndex: 0, conflictTerm: 0 }])
+    driver.receive([
+      { ...reply, success: true, matchIndex: FOUNDED_INDEX, conflictIndex: 0, conflictTerm: 0 },
+    ])
     const contact = { incarnation: 8, peerAddress: 'n3:1', clientAddress: '' }
-    assert.equal(driver.reconfigure([{ type: 'learner', id: 'n3', contact }]), 2)
+    assert.equal(driver.reconfigure([{ type: 'learner', id: 'n3', contact }]), FOUNDED_INDEX + 1)
     await clock.advance(3 * TICK_MS)
     const commits = driven
       .takeSent()
@@ -46,13 +55,13 @@ describe('the followers', () => {
     const [first, second, third] = writes(3)
     driven.driver.write(first!)
     await driven.clock.settle()
-    assert.deepEqual(await toldAfter(2), [['heartbeat', 2]])
+    assert.deepEqual(await toldAfter(FIRST_WRITE_INDEX), [['heartbeat', FIRST_WRITE_INDEX]])
     driven.driver.write(second!)
     await driven.clock.settle()
     driven.log.held = true
     driven.driver.write(third!)
     await driven.clock.settle()
-    assert.deepEqual(await toldAfter(3), [], 'a write is in progress')
+    assert.deepEqual(await toldAfter(FIRST_WRITE_INDEX + 1), [], 'a write is in progress')
   })
 
   describe('during a burst of writes', () => {
@@ -66,7 +75,7 @@ describe('the followers', () => {
       const reply = { type: 'appendReply', from: 'n2', to: 'n1', term, success: true } as const
       const wasTold = (): boolean =>
         driven.takeSent().some((each) => each.type === 'heartbeat' && each.isNews)
-      let matchIndex = 1
+      let matchIndex = FIRST_WRITE_INDEX - 1
       const commit = async (needsCommitNotice = false): Promise<boolean> => {
         driven.driver.write(Object.assign(new RecordedWrite('k'), { needsCommitNotice }))
         await driven.clock.settle()
@@ -189,27 +198,30 @@ describe('group commit', () => {
     const counts = driven.log.appends
       .slice(before)
       .map((append) => append.reduce((sum, { entries }) => sum + entries.length, 0))
-    assert.deepEqual(counts, [2, 2])
+    assert.deepEqual(counts, [1 + 2, 2], 'the first has a stamp')
   })
 
   it("puts a small write ahead of other clients' large ones, and limits the large ones in flight", async () => {
     const driven = await DriverFixture.leading(THREE, { maxWaitingBytes: 64 * MiB })
     const large = Array.from({ length: 9 }, (_, i) => new RecordedWrite(`large ${i}`, Buffer.alloc(MiB)))
     const appended = (): string[] =>
-      driven.log.appends.flat().flatMap(({ entries }) => entries.map(({ size }) => (size > MiB ? 'L' : 's')))
+      driven.log.appends
+        .flat()
+        .flatMap(({ entries }) =>
+          entries.flatMap(({ kind, size }) => (kind !== EntryKind.Command ? [] : size > MiB ? 'L' : 's')),
+        )
     driven.takeSent()
-    const before = appended().length
     for (const write of large) driven.driver.write(write)
     const [small] = writes(1)
     driven.driver.write(small!)
     await driven.clock.settle()
-    assert.equal(appended().slice(before).join(''), 'Ls', 'the second waits until the link has room')
+    assert.equal(appended().join(''), 'Ls', 'the second waits until the link has room')
     const { term } = driven.driver.status
     const reply = { type: 'appendReply', from: 'n2', to: 'n1', term, success: true } as const
-    for (const matchIndex of [before + 1, before + 2])
+    for (const matchIndex of [FIRST_WRITE_INDEX, FIRST_WRITE_INDEX + 1])
       await driven.receive({ ...reply, matchIndex, conflictIndex: 0, conflictTerm: 0 })
     assert.ok(small!.succeeded && large[0]!.succeeded)
-    assert.equal(appended().slice(before).join(''), 'LsL', 'and goes at once when it has')
+    assert.equal(appended().join(''), 'LsL', 'and goes at once when it has')
   })
 
   it('responds to each write once, with its own result, in log order', async () => {

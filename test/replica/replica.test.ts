@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { DiskError } from '../../src/common/errors.ts'
+import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import type { Replica } from '../../src/replica/replica.ts'
 import type { Database, DatabaseOptions } from '../../src/storage/disk.ts'
 import type { TransportHandler } from '../../src/transport/transport.ts'
@@ -120,8 +121,7 @@ describe('a replica whose disk fails', () => {
       starts: [],
       inMajority: false,
       isNew: false,
-      features: [],
-      featureLevel: 0,
+      featureLevel: NEWEST_LEVEL,
     }
     await assert.rejects(handler.admit(peer), DiskError)
     await clock.settle()
@@ -156,8 +156,7 @@ describe('an implausibly high term', () => {
     // From here on the node participates.
     handler.connected({
       ...{ id: 'n2', incarnation: 7, clientAddress: '', starts: [], inMajority: false, isNew: true },
-      features: [],
-      featureLevel: 0,
+      featureLevel: NEWEST_LEVEL,
     })
     assert.equal(handler.receive([messages.heartbeat({ term: BOUND })], 'n2', 1), undefined)
     await clock.settle()

@@ -1,7 +1,16 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { OLDEST_LEVEL } from '../../src/kv/feature-level.ts'
+import { EntryKind } from '../../src/raft/types.ts'
 import { readIndexReply } from '../raft/support/messages.ts'
-import { DriverFixture, RecordedRead, RecordedWrite, TICK_MS } from './support/driven.ts'
+import {
+  DriverFixture,
+  FIRST_WRITE_INDEX,
+  FOUNDED_INDEX,
+  RecordedRead,
+  RecordedWrite,
+  TICK_MS,
+} from './support/driven.ts'
 
 const THREE = ['n1', 'n2', 'n3']
 
@@ -20,7 +29,7 @@ describe('requests to a leader during a leadership transfer', () => {
   /** Has n2 request n1's vote, as n1 instructed it to. */
   async function stepDown(driven: DriverFixture): Promise<void> {
     const term = driven.driver.status.term + 1
-    const last = { lastLogIndex: 1, lastLogTerm: term - 1, transfer: true } as const
+    const last = { lastLogIndex: FOUNDED_INDEX, lastLogTerm: term - 1, transfer: true } as const
     await driven.receive({ type: 'vote', from: 'n2', to: 'n1', term, ...last })
     assert.equal(driven.driver.status.role, 'follower')
   }
@@ -31,7 +40,7 @@ describe('requests to a leader during a leadership transfer', () => {
     const { term, transferring } = driven.driver.status
     assert.equal(transferring, undefined)
     const reply = { type: 'appendReply', from: 'n2', to: 'n1', term, success: true } as const
-    await driven.receive({ ...reply, matchIndex: 2, conflictIndex: 0, conflictTerm: 0 })
+    await driven.receive({ ...reply, matchIndex: FIRST_WRITE_INDEX, conflictIndex: 0, conflictTerm: 0 })
     assert.ok(write.succeeded)
   })
 
@@ -49,7 +58,7 @@ describe('requests to a leader during a leadership transfer', () => {
     const { code, notExecuted, leader } = write.failure!
     assert.deepEqual([code, notExecuted, leader?.id], ['NOT_LEADER', true, 'n2'])
     const { context } = driven.takeSent().findLast((sent) => sent.type === 'readIndex')!
-    await driven.receive(readIndexReply({ term, context, index: 1 }))
+    await driven.receive(readIndexReply({ term, context, index: FOUNDED_INDEX }))
     assert.deepEqual([early.responses, late.responses], [[undefined], [undefined]], 'reads are served here')
   })
 
@@ -73,22 +82,57 @@ describe('requests to a leader during a leadership transfer', () => {
 })
 
 describe('requests to a successor', () => {
-  it('wait until it is elected, and are appended with its first entry', async () => {
-    const driven = await DriverFixture.create(THREE)
+  /** Makes n1 a candidate by a transfer. `elect` returns the kinds of the entries in each append that follows. */
+  async function succeeding(driven: DriverFixture) {
     await driven.depose()
     const { term } = driven.driver.status
     await driven.receive({ type: 'timeoutNow', from: 'n2', to: 'n1', term })
+    const elect = async (): Promise<EntryKind[][]> => {
+      const before = driven.log.appends.length
+      await driven.receive({ type: 'voteReply', from: 'n3', to: 'n1', term: term + 1, granted: true })
+      assert.equal(driven.driver.status.role, 'leader')
+      return driven.log.appends
+        .slice(before)
+        .map((writes) => writes.flatMap(({ entries }) => entries.map(({ kind }) => kind)))
+    }
+    return { driven, elect }
+  }
+
+  it('wait until it is elected, and are appended with its first entry', async () => {
+    const { driven, elect } = await succeeding(await DriverFixture.leading(THREE))
     const [write, read] = [new RecordedWrite('k'), new RecordedRead('k')]
     driven.driver.write(write)
     driven.driver.read(read)
     await driven.clock.settle()
     assert.deepEqual([write.responses, read.responses], [[], []])
-    const before = driven.log.appends.length
-    await driven.receive({ type: 'voteReply', from: 'n3', to: 'n1', term: term + 1, granted: true })
-    assert.equal(driven.driver.status.role, 'leader')
+    assert.deepEqual(await elect(), [[EntryKind.NoOp, EntryKind.Time, EntryKind.Command]])
+  })
+
+  it('never precede the entry that raises its state to the oldest level, and need not wait for it', async () => {
+    const { driven, elect } = await succeeding(await DriverFixture.create(THREE))
+    const [early, late] = [new RecordedWrite('a'), new RecordedWrite('b')]
+    driven.driver.write(early)
+    await driven.clock.settle()
+    assert.deepEqual([early.failure?.code, early.failure?.notExecuted], ['UNAVAILABLE', true])
+    assert.deepEqual((await elect()).flat(), [
+      EntryKind.NoOp,
+      EntryKind.FeatureLevel,
+      EntryKind.ArchiveOrStandby,
+    ])
+    const read = new RecordedRead('b')
+    driven.driver.write(late)
+    driven.driver.read(read)
+    await driven.clock.settle()
+    assert.deepEqual([driven.machine.featureLevel, late.responses, read.responses], [0, [], []])
+    // Had the write been refused for now, the read would overtake its retry.
+    const reply = { from: 'n3', to: 'n1', term: driven.driver.status.term }
+    const matched = { success: true, matchIndex: FIRST_WRITE_INDEX, conflictIndex: 0, conflictTerm: 0 }
+    await driven.receive({ type: 'appendReply', ...reply, ...matched })
+    const { readContext } = driven.takeSent().findLast((sent) => sent.type === 'heartbeat')!
+    await driven.receive({ type: 'heartbeatReply', ...reply, readContext })
     assert.deepEqual(
-      driven.log.appends.slice(before).map((writes) => writes.flatMap(({ entries }) => entries).length),
-      [2],
+      [driven.machine.featureLevel, late.succeeded, read.responses],
+      [OLDEST_LEVEL, true, ['v']],
     )
   })
 })

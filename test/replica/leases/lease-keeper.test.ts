@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Level } from '../../../src/kv/feature-level.ts'
 import { KV_LIMITS } from '../../../src/kv/limits.ts'
 import { EntryKind, type Role } from '../../../src/raft/types.ts'
 import type { PendingRead, PendingWrite } from '../../../src/replica/pending.ts'
@@ -295,15 +294,6 @@ describe('many leases', () => {
       ids.toSorted((a, b) => Number(a - b)),
     )
   })
-
-  it('are listed once if an older leader ignores pagination', async () => {
-    const lease = (id: bigint): LeaseStatus => ({ id, ttlMs: 1, leftMs: 1, keys: [] })
-    const responses = [{ leases: [lease(2n)], more: true }, { leases: [lease(9n), lease(2n), lease(4n)] }]
-    const listed = []
-    for await (const page of leasePages(() => Promise.resolve(responses.shift())))
-      listed.push(...page.map(({ id }) => id))
-    assert.deepEqual(listed, [2n, 9n, 4n])
-  })
 })
 
 describe('a long lease', () => {
@@ -350,18 +340,5 @@ describe('a long lease', () => {
     leader.query(7n, true)
     leader.proposed.pop()!.request!.fail(leadershipLost('over'))
     assert.deepEqual(leader.responses, ['NOT_LEADER', 'NOT_LEADER'])
-  })
-
-  it('is stamped only once the feature level allows it', async () => {
-    const leader = await Leader.create()
-    leader.replica.raise(Level.EtcdRules)
-    leader.grant(7n, LONG)
-    assert.deepEqual(leader.pass(1000), [])
-    leader.query(7n, true)
-    assert.deepEqual([leader.responses.length, leader.proposed.length], [1, 0])
-    leader.replica.raise()
-    for (const stamp of leader.pass(CHECK_MS)) stamp()
-    leader.reelect(100_001)
-    assert.equal(leader.remainingMs(7n), LONG - 90_000)
   })
 })

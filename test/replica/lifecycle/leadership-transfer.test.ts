@@ -5,7 +5,6 @@ import { configurationOf } from '../../../src/raft/configuration.ts'
 import { LeadershipTransfer } from '../../../src/replica/lifecycle/leadership-transfer.ts'
 import { Members } from '../../../src/replica/membership/members.ts'
 import type { PeerView } from '../../../src/replica/peers/peers.ts'
-import { TRANSFER_FEATURE } from '../../../src/transport/hello.ts'
 import { ManualClock, Outcome } from '../../support/manual-clock.ts'
 
 const ELECTION_MS = 1000
@@ -29,7 +28,6 @@ class Fixture {
       clientAddress: '',
       connected: true,
       refusal: '',
-      features: [TRANSFER_FEATURE],
       featureLevel: 0,
       diskBytes: 0,
     }))
@@ -77,9 +75,8 @@ describe('a leadership transfer', () => {
   it('offers all eligible nodes if the operator names none', async () => {
     const fixture = new Fixture('n2', 'n3', 'n4', 'n5')
     fixture.alter('n3', { connected: false })
-    fixture.alter('n4', { features: [] })
     void fixture.leadership.transferTo().catch(() => {})
-    assert.deepEqual(fixture.inputs, [{ type: 'transferLeadership', to: ['n2', 'n5'] }])
+    assert.deepEqual(fixture.inputs, [{ type: 'transferLeadership', to: ['n2', 'n4', 'n5'] }])
   })
 
   it('never waits for a learner to take over', async () => {
@@ -127,13 +124,11 @@ describe('a leadership transfer', () => {
   it('is refused, with the reason, if it cannot succeed', async () => {
     const fixture = new Fixture('n2', 'n3')
     fixture.alter('n2', { connected: false })
-    fixture.alter('n3', { features: [] })
     const refused = async (to: string | undefined, code: string, message: string): Promise<void> => {
       await assert.rejects(fixture.leadership.transferTo(to), { code, message })
     }
     await refused('n9', 'INVALID_ARGUMENT', 'unknown node n9: the members are n1, n2, n3')
     await refused('n2', 'UNAVAILABLE', 'n1 is the leader, and n2 is not connected to it')
-    await refused('n3', 'UNAVAILABLE', 'n3 runs an older release that does not support leadership transfer')
     fixture.alter('n3', { connected: false })
     await refused(undefined, 'UNAVAILABLE', 'n1 is the leader, and no other node is connected to it')
     fixture.become(DEPOSED)

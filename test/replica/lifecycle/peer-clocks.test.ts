@@ -1,9 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { PREVIOUS_RELEASE } from '../../../campaigns/sim/releases.ts'
 import { conditionsOf } from '../../../src/replica/health/conditions.ts'
 import { majorityTime, PeerClocks } from '../../../src/replica/lifecycle/peer-clocks.ts'
-import { FEATURES } from '../../../src/transport/hello.ts'
 import { SkewedClock } from '../../support/manual-clock.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
 
@@ -28,20 +26,14 @@ describe('the clocks that a leader knows', () => {
   function leader() {
     const clock = new SkewedClock()
     clock.skewMs = 9000 - clock.now()
-    /** The features of the connected peers. */
-    const connected = new Map<string, readonly string[]>()
     const clocks = new PeerClocks(1000, {
       clock,
       logger: { info() {}, warn() {} },
       members: { self: 'n1', configuration: { voters: ['n1', 'n2', 'n3'], outgoing: [] } },
-      peers: {
-        isConnected: (id) => connected.has(id),
-        has: (id, feature) => connected.get(id)?.includes(feature) ?? false,
-      },
     })
     const reply = (from: string, timeMs: number): void =>
       clocks.received({ type: 'heartbeatReply', from, to: 'n1', term: 1, readContext: 0 }, timeMs)
-    return { clock, clocks, connected, reply }
+    return { clock, clocks, reply }
   }
 
   it('are too few until a voter has replied', () => {
@@ -61,17 +53,8 @@ describe('the clocks that a leader knows', () => {
     assert.equal(clocks.majorityMs(), 0)
   })
 
-  it('include its own in place of a node of 0.6.0, while that is connected', () => {
-    const { clocks, connected } = leader()
-    connected.set('n2', PREVIOUS_RELEASE.features)
-    assert.equal(clocks.majorityMs(), 9000)
-    connected.delete('n2')
-    assert.equal(clocks.majorityMs(), 0)
-  })
-
-  it('never include its own in place of a current node, however long that sends no time', () => {
-    const { clock, clocks, connected } = leader()
-    connected.set('n2', FEATURES)
+  it('never include its own in place of a voter, however long that sends no time', () => {
+    const { clock, clocks } = leader()
     for (let i = 0; i < 10; i++) {
       clock.pass(1000)
       clocks.check(clock.now(), true)

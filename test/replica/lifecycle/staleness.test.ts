@@ -2,10 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Rng } from '../../../campaigns/sim/engine/rng.ts'
 import { conditionsOf, healthOf } from '../../../src/replica/health/conditions.ts'
-import { RecentWait } from '../../../src/replica/lifecycle/recent-wait.ts'
 import { STALE_MESSAGE, Staleness } from '../../../src/replica/lifecycle/staleness.ts'
-import { Peers } from '../../../src/replica/peers/peers.ts'
-import { RECENT_WAIT_FEATURE } from '../../../src/transport/hello.ts'
 import { memberChange } from '../../../src/wire/admin/members.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
 
@@ -306,22 +303,6 @@ describe('no node is stale', () => {
           for (const id of cluster.ids) assert.equal(cluster.replica(id).view().notReady, undefined)
         }
       }))
-
-  it('if a leader of 0.5.0, which reports no waits, is as slow as its followers', (t) =>
-    SimulatedCluster.run(3, DEFAULTS, (cluster) => {
-      t.mock.getter(RecentWait.prototype, 'ms', () => 0)
-      t.mock.method(Peers.prototype, 'has', (_id: string, feature: string) => feature !== RECENT_WAIT_FEATURE)
-      for (const id of cluster.ids) applySlowly(cluster, id, 20_000, 1)
-      assert.deepEqual(writeFor(cluster, 30_000), [])
-    }))
-
-  it('if all state stores hang under a leader of 0.5.0, which only says that it is behind', (t) =>
-    SimulatedCluster.run(3, SETTINGS, (cluster) => {
-      t.mock.getter(RecentWait.prototype, 'ms', () => 0)
-      t.mock.method(Peers.prototype, 'has', (_id: string, feature: string) => feature !== RECENT_WAIT_FEATURE)
-      for (const id of cluster.ids) cluster.hangDisk(id, 'state')
-      assert.deepEqual(writeFor(cluster, 20_000), [])
-    }))
 
   it('during an election, or after its own pause', () =>
     SimulatedCluster.run(3, SETTINGS, (cluster) => {

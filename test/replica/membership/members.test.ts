@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { NEWEST_LEVEL, OLDEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import {
   nextConfiguration,
@@ -57,21 +58,22 @@ describe("a member's address", () => {
   })
 })
 
+const NEXT_LEVEL = NEWEST_LEVEL + 1
+
 /** A leader of three nodes. All are connected and up to date. */
 class LeaderFixture {
   readonly members = founded()
   readonly requested: (readonly MemberChange[])[] = []
   readonly incarnations = new Map<string, number>()
   answer: number | Refusal = 7
-  readonly machine = { featureLevel: 1 }
-  /** Nodes that run an older release, and nodes that are unreachable. */
-  old: readonly string[] = []
+  readonly machine = { featureLevel: OLDEST_LEVEL as number }
+  /** Nodes that are unreachable. */
   missing: readonly string[] = []
   readonly #others = (): readonly PeerView[] =>
     ['n2', 'n3'].map((id) => ({
-      ...{ id, clientAddress: '', refusal: '', features: [], diskBytes: 0 },
+      ...{ id, clientAddress: '', refusal: '', diskBytes: 0 },
       connected: !this.missing.includes(id),
-      featureLevel: this.old.includes(id) ? 0 : 1,
+      featureLevel: NEXT_LEVEL,
     }))
   readonly changes = new MemberChanges({
     followers: { forget() {}, survey: async () => () => undefined },
@@ -79,7 +81,7 @@ class LeaderFixture {
     clock: { now: () => 0 },
     electionMs: 1000,
     members: this.members,
-    levels: new FeatureLevels(1, { machine: this.machine as StateMachine }, this.#others),
+    levels: new FeatureLevels(NEXT_LEVEL, { machine: this.machine as StateMachine }, this.#others),
     driver: {
       reconfigure: (changes) => {
         this.requested.push(changes)
@@ -99,7 +101,7 @@ class LeaderFixture {
   request(
     action: string,
     id: string,
-    { force = false, incarnation = 0, peerAddress = '', featureLevel = 1 } = {},
+    { force = false, incarnation = 0, peerAddress = '', featureLevel = NEXT_LEVEL } = {},
   ) {
     const request: MembersRequest = {
       changes: [{ action, id, peerAddress, clientAddress: '', incarnation, featureLevel }],
@@ -184,29 +186,34 @@ describe('membership changes', () => {
     )
   })
 
-  it('wait until all nodes support them: an older node would stop at their log entry', async () => {
+  it('do not admit a node that cannot apply entries the log may contain', async () => {
     const leading = new LeaderFixture()
-    leading.machine.featureLevel = 0
-    leading.old = ['n2']
-    const answer = await leading.request('remove', 'n3', { force: true })
-    assert.deepEqual([answer?.code, answer?.notExecuted, leading.requested], ['UNAVAILABLE', true, []])
-    assert.match(answer!.message, /n2 runs an older release/)
-    leading.old = []
-    leading.missing = ['n3']
-    assert.match((await leading.request('remove', 'n2'))!.message, /n3 is not connected, and may run/)
-    // It may be gone permanently, and would hold the feature level down forever.
-    void leading.request('remove', 'n3')
+    const given = { incarnation: 5, peerAddress: 'n4:8001' }
+    leading.machine.featureLevel = NEXT_LEVEL
+    const refusal = await leading.request('learner', 'n4', { ...given, featureLevel: OLDEST_LEVEL })
+    assert.match(refusal!.message, new RegExp(`is at level ${NEXT_LEVEL}, but n4 .* too old`))
+    assert.deepEqual([refusal!.code, leading.requested], ['INVALID_ARGUMENT', []])
+    void leading.request('learner', 'n4', given)
     await new Promise(setImmediate)
     assert.equal(leading.requested.length, 1)
   })
 
-  it('do not admit a node that cannot apply entries the log may contain', async () => {
+  it('do not admit a node below the oldest level, even before the leader has applied any level', async () => {
     const leading = new LeaderFixture()
-    const given = { incarnation: 5, peerAddress: 'n4:8001' }
-    const refusal = await leading.request('learner', 'n4', { ...given, featureLevel: 0 })
-    assert.match(refusal!.message, /is at level 1, but n4 .* too old/)
-    assert.deepEqual([refusal!.code, leading.requested], ['INVALID_ARGUMENT', []])
-    void leading.request('learner', 'n4', given)
+    leading.machine.featureLevel = 0
+    const given = { incarnation: 5, peerAddress: 'n4:8001', featureLevel: OLDEST_LEVEL - 1 }
+    for (const action of ['learner', 'join']) {
+      const refusal = await leading.request(action, 'n4', given)
+      assert.match(refusal!.message, /^n4 runs a release before 0\.7\.0.* Upgrade all nodes to 0\.7\.0 first/)
+      assert.deepEqual([refusal!.code, leading.requested], ['INVALID_ARGUMENT', []])
+    }
+  })
+
+  it('need neither an applied level nor the missing node', async () => {
+    const leading = new LeaderFixture()
+    leading.machine.featureLevel = 0
+    leading.missing = ['n3']
+    void leading.request('learner', 'n4', { incarnation: 5, peerAddress: 'n4:8001' })
     await new Promise(setImmediate)
     assert.equal(leading.requested.length, 1)
   })

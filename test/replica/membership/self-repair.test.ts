@@ -47,7 +47,7 @@ class Leader {
     members: this.members,
     clock: { now: () => this.now },
     electionMs: ELECTION_MS,
-    levels: { allows: () => true, lacking: () => [], refusalOf: () => undefined },
+    levels: { refusalOf: () => undefined },
     driver: {
       reconfigure: (changes) => {
         this.proposed.push(...changes)

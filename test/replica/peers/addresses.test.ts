@@ -4,7 +4,7 @@ import { nextConfiguration, configurationOf, type Configuration } from '../../..
 import { Members } from '../../../src/replica/membership/members.ts'
 import { PeerAddresses } from '../../../src/replica/peers/addresses.ts'
 
-const CALLER = { starts: [], inMajority: false, isNew: false, features: [], featureLevel: 0 }
+const CALLER = { starts: [], inMajority: false, isNew: false, featureLevel: 0 }
 
 /** Node n1, started at `own`. `before` is what it remembers from earlier starts. */
 class Fixture {

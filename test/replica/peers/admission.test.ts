@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { OLDEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
 import { configurationOf } from '../../../src/raft/configuration.ts'
 import { RULE_NAMES, type RuleName } from '../../../src/replica/peers/admission.ts'
 import type { Peer } from '../../../src/transport/transport.ts'
-import { ELECTION_MS, Fixture, n2, PROMISE, starts } from '../support/peers-of-n1.ts'
+import { ELECTION_MS, Fixture, n2, NEXT_LEVEL, PROMISE, starts } from '../support/peers-of-n1.ts'
 
 const [OWN, OTHER] = [1, 2].map((byte) => new Lineage([], Buffer.alloc(16, byte))) as [Lineage, Lineage]
 
@@ -17,7 +18,7 @@ const PROMOTED = { index: 6, configuration: configurationOf(['n1', 'n2', 'n3'], 
 /** What may be true of n1. */
 const FACTS = {
   'has an identity': (n1) => void (n1.machine.lineage = OWN),
-  'is at level 1': (n1) => n1.applyLevel(1),
+  'is at the next level': (n1) => n1.applyLevel(NEXT_LEVEL),
   'is empty': (n1) => void (n1.isNew = true),
   'has --join': (n1) => void (n1.canJoin = true),
   'was restored': (n1) => void (n1.identity = { restored: true }),
@@ -71,9 +72,11 @@ const ROWS: readonly (readonly [RuleName, readonly Fact[], Partial<Peer>, Outcom
   ['retiredDisk', ['has an identity', 'has appended the vote of disk 8'], { lineage: OWN.encoded, incarnation: 8 }, 'admit'],
   ['retiredDisk', ['has an identity', 'has appended the vote of disk 8'], { lineage: OWN.encoded, joined: true, recordedAt: 9 }, 'admit'],
 
-  ['levelTooLow', ['is at level 1'], { featureLevel: 0 }, 'refuse'],
-  ['levelTooLow', ['is at level 1'], {}, 'admit'],
-  ['levelTooLow', [], { featureLevel: 0 }, 'admit'],
+  ['levelTooLow', ['is at the next level'], { featureLevel: OLDEST_LEVEL }, 'refuse'],
+  ['levelTooLow', ['is at the next level'], {}, 'admit'],
+  ['levelTooLow', [], { featureLevel: OLDEST_LEVEL }, 'admit'],
+  ['levelTooLow', [], { featureLevel: OLDEST_LEVEL - 1 }, 'refuse'],
+  ['levelTooLow', ['is empty'], { featureLevel: OLDEST_LEVEL - 1, isNew: true }, 'refuse'],
 
   ['lacksRestoredData', ['was restored', 'has not voted since'], { isNew: true }, 'refuse'],
   ['lacksRestoredData', ['was restored', 'has not voted since'], { restored: true }, 'admit'],
@@ -137,7 +140,7 @@ describe('the handshake of n2', () => {
 
 describe('a connected peer is treated like a new one', () => {
   for (const [rule, changes, facts] of [
-    ['levelTooLow', { featureLevel: 0 }, ['is at level 1']],
+    ['levelTooLow', { featureLevel: OLDEST_LEVEL }, ['is at the next level']],
     ['otherDisk', {}, ['has committed disk 8']],
     ['supersededDisk', {}, ['leads', 'has appended disk 8']],
     ['supersededDisk', {}, ['has appended disk 8', 'leads']],

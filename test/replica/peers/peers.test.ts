@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { DiskError, OlderCopyError } from '../../../src/common/errors.ts'
+import { OLDEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
 import { configurationOf } from '../../../src/raft/configuration.ts'
 import { isOlderCopy } from '../../../src/replica/peers/older-copies.ts'
 import type { Start } from '../../../src/wire/peers/hello.ts'
 
-import { ELECTION_MS, Fixture, n2, PROMISE, REPLY, starts } from '../support/peers-of-n1.ts'
+import { ELECTION_MS, Fixture, n2, NEXT_LEVEL, PROMISE, REPLY, starts } from '../support/peers-of-n1.ts'
 
 describe('peers', () => {
   it('are admitted and remembered on first contact, and recognized later', async () => {
@@ -18,12 +19,29 @@ describe('peers', () => {
 
   it('running an older release are refused once the log may have entries they do not support', async () => {
     const { machine, peers } = await Fixture.create()
-    const older = { ...n2(7), featureLevel: 0 }
+    const older = { ...n2(7), featureLevel: OLDEST_LEVEL }
     assert.equal(await peers.admit(older), undefined)
-    machine.featureLevel = 1
+    machine.featureLevel = NEXT_LEVEL
     const refusal = await peers.admit(older)
-    assert.match(refusal!.reason, /is at level 1, but n2 .* too old. Start it with a current release/)
+    assert.match(
+      refusal!.reason,
+      new RegExp(`is at level ${NEXT_LEVEL}, but n2 .* too old. Start it with a current release`),
+    )
     assert.equal(await peers.admit(n2(7)), undefined)
+  })
+
+  it('below the oldest level are told how to upgrade, and are not remembered, whatever the state has reached', async () => {
+    const { incarnations, machine, peers } = await Fixture.create()
+    for (const level of [0, OLDEST_LEVEL - 1, OLDEST_LEVEL]) {
+      machine.featureLevel = level
+      assert.deepEqual(await peers.admit({ ...n2(7), featureLevel: 17 }), {
+        reason:
+          'n2 runs a release before 0.7.0, or holds feature level 17, and this release needs level 18. ' +
+          'Upgrade all nodes to 0.7.0 first, and remove --max-feature-level. ' +
+          'Or stop all nodes, and start them all on the new release',
+      })
+    }
+    assert.equal(incarnations.size, 0)
   })
 
   it('that lost their disk are refused under their old name: they may have forgotten votes', async () => {
@@ -131,9 +149,9 @@ describe('peers', () => {
   it('that are added back after the feature level has passed theirs must repeat their handshake', async () => {
     const fixture = await Fixture.create()
     const { clock, members, peers, reconnected } = fixture
-    peers.connected({ ...n2(7), featureLevel: 0 })
+    peers.connected({ ...n2(7), featureLevel: OLDEST_LEVEL })
     members.changed([{ index: 5, configuration: configurationOf(['n1', 'n3']) }])
-    fixture.applyLevel(1)
+    fixture.applyLevel(NEXT_LEVEL)
     await clock.settle()
     assert.deepEqual(reconnected, [])
     members.changed([{ index: 6, configuration: configurationOf(['n1', 'n2', 'n3']) }])
@@ -145,12 +163,12 @@ describe('peers', () => {
     it(`that connect ${when} the feature level passes theirs must repeat their handshake, once`, async () => {
       const fixture = await Fixture.create()
       const { clock, peers, reconnected } = fixture
-      const older = { ...n2(7), featureLevel: 0 }
+      const older = { ...n2(7), featureLevel: OLDEST_LEVEL }
       assert.equal(await peers.admit(older), undefined)
       if (when === 'before') peers.connected(older)
       await clock.settle()
       assert.deepEqual(reconnected, [])
-      fixture.applyLevel(1)
+      fixture.applyLevel(NEXT_LEVEL)
       if (when === 'while') peers.connected(older)
       peers.leaderChanged('n3')
       await clock.settle()

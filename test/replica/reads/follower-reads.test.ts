@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { EntryKind, LOG_START } from '../../../src/raft/types.ts'
-import { READ_PIPELINE_FEATURE } from '../../../src/transport/hello.ts'
 import { sealEntries } from '../../../src/wire/log/entry.ts'
 import { WHOLE_RANGE } from '../../../src/wire/keys/range.ts'
 import type { ReadResponse } from '../../../src/wire/keys/reads.ts'
@@ -45,29 +44,30 @@ describe("a follower's driver", () => {
     )
   })
 
-  it('sends no ReadIndex to a leader of an older release, but names that leader', async () => {
+  it('sends no ReadIndex to a leader that is not connected, but names that leader', async () => {
     const driven = await following()
     const [gathered, later] = [new RecordedRead('a'), new RecordedRead('a')]
     driven.driver.read(gathered)
-    driven.peerFeatures.clear()
+    driven.isConnected = false
     driven.driver.read(later)
     await driven.clock.settle()
     assert.deepEqual([gathered.code, later.code, driven.takeSent()], ['NOT_LEADER', 'NOT_LEADER', []])
   })
 
-  it('pipelines its requests to a distant leader only if that keeps more than one', async () => {
+  it('pipelines its requests to a distant leader', async () => {
     const driven = await following()
-    driven.driver.read(new RecordedRead('a'))
-    await driven.clock.settle()
-    for (let i = 0; i < 6; i++) {
+    const read = async (): Promise<void> => {
       driven.driver.read(new RecordedRead('a'))
       await driven.clock.settle()
+    }
+    await read()
+    // The pacer cannot time the first round, and needs four more before it trusts the distance.
+    for (let i = 0; i < 5; i++) {
+      await read()
       await driven.clock.advance(10)
       await replyWith(driven, 0)
     }
-    driven.peerFeatures.add(READ_PIPELINE_FEATURE)
-    driven.driver.read(new RecordedRead('a'))
-    await driven.clock.settle()
+    await read()
     await driven.clock.advance(3)
     assert.deepEqual(
       driven.takeSent().map(({ type }) => type),

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { pino } from 'pino'
 import { Stopwatch } from '../../../src/common/clock.ts'
+import { NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import { KvStateMachine } from '../../../src/kv/state-machine.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import { configurationOf } from '../../../src/raft/configuration.ts'
@@ -25,7 +26,6 @@ import { ManualClock } from '../../support/manual-clock.ts'
 import { Diagnosis } from '../../../src/telemetry/diagnosis.ts'
 import { LifecycleNotes } from '../../../src/replica/lifecycle/heartbeat-notes.ts'
 import { ReplicaEvents } from '../../../src/replica/events.ts'
-import { READ_INDEX_FEATURE } from '../../../src/transport/hello.ts'
 import type { ReadResponse, ReadRequest } from '../../../src/wire/keys/reads.ts'
 import { SlowLog } from '../../../src/telemetry/slow-log.ts'
 import { Scheduler } from '../../../src/common/scheduler.ts'
@@ -38,6 +38,12 @@ export const NO_CLOCKS = {
 }
 
 export const TICK_MS = 10
+
+/** The end of a first leader's log: its no-op, the feature level and the identity. */
+export const FOUNDED_INDEX = 3
+
+/** The index of its first write, which follows a stamp. */
+export const FIRST_WRITE_INDEX = FOUNDED_INDEX + 2
 
 const SETTINGS: DriverConfig = {
   tickMs: TICK_MS,
@@ -177,8 +183,8 @@ export class DriverFixture {
   readonly events = new ReplicaEvents()
   readonly slowLog = new SlowLog(this.logger, this.clock, 20)
   readonly diagnosis: Diagnosis
-  /** The peer protocol extensions that all peers support. */
-  readonly peerFeatures = new Set([READ_INDEX_FEATURE])
+  /** True while all peers are connected. */
+  isConnected = true
   /** The revisions that were temporarily protected from compaction. */
   readonly heldRevisions: number[] = []
   readonly #sent: Message[] = []
@@ -278,8 +284,13 @@ export class DriverFixture {
           due: () => this.compactTo,
           hold: (revision) => void this.heldRevisions.push(revision),
         },
-        peers: { view: () => [], has: (_id, feature) => this.peerFeatures.has(feature) },
-        levels: { common: 0, own: 0, allows: () => true, holdersBelow: () => [] },
+        peers: { view: () => [], isConnected: () => this.isConnected },
+        levels: {
+          common: NEWEST_LEVEL,
+          own: NEWEST_LEVEL,
+          allows: (level) => machine.featureLevel >= level,
+          holdersBelow: () => [],
+        },
         spaceGuard: this.guard,
         digests: { add() {} },
       },
@@ -303,15 +314,15 @@ export class DriverFixture {
     return driven
   }
 
-  /** Like `create`, but waits until the node is leader and has applied its first commit. */
+  /** Like `create`, but waits until the node is leader and has applied its first entries. */
   static async leading(voters?: readonly NodeId[], settings?: Partial<DriverConfig>): Promise<DriverFixture> {
     const driven = await DriverFixture.create(voters, settings)
-    for (let i = 0; i < 40 && driven.#raft.view().lastApplied === 0; i++) {
+    for (let i = 0; i < 40 && driven.#raft.view().lastApplied < FOUNDED_INDEX; i++) {
       await driven.clock.advance(TICK_MS)
       await driven.agree()
     }
     assert.equal(driven.driver.status.role, 'leader')
-    assert.equal(driven.#raft.view().lastApplied, 1)
+    assert.equal(driven.#raft.view().lastApplied, FOUNDED_INDEX)
     driven.takeSent()
     return driven
   }

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import type { Message } from '../../../src/raft/messages.ts'
@@ -7,13 +8,15 @@ import { Members } from '../../../src/replica/membership/members.ts'
 import { Peers } from '../../../src/replica/peers/peers.ts'
 import { type DirectoryIdentity, newIdentity } from '../../../src/storage/identity.ts'
 import { StartsFile } from '../../../src/storage/starts-file.ts'
-import { TRANSFER_FEATURE } from '../../../src/transport/hello.ts'
 import type { ForeignNode, Peer, Refusal } from '../../../src/transport/transport.ts'
 import type { Start } from '../../../src/wire/peers/hello.ts'
 import { ManualClock } from '../../support/manual-clock.ts'
 import { MemoryDisk } from '../../support/memory-disk.ts'
 
 export const ELECTION_MS = 1000
+
+/** The level that n1 and n2 support: that of the next release, so that a peer can be one behind. */
+export const NEXT_LEVEL = NEWEST_LEVEL + 1
 
 export const REPLY = { from: 'n2', to: 'n1', term: 1, granted: true } as const
 export const PROMISE: readonly Message[] = [{ ...REPLY, type: 'voteReply' }]
@@ -25,9 +28,8 @@ export function starts(...randoms: number[]): Start[] {
 
 /** Peer n2, as described by its Hello. */
 export function n2(incarnation: number, own: readonly Start[] = [], inMajority = false): Peer {
-  const features = [TRANSFER_FEATURE]
-  const greeting = { starts: own, inMajority, isNew: false, featureLevel: 1 }
-  return { id: 'n2', incarnation, clientAddress: '', features, ...greeting }
+  const greeting = { starts: own, inMajority, isNew: false, featureLevel: NEXT_LEVEL }
+  return { id: 'n2', incarnation, clientAddress: '', ...greeting }
 }
 
 /** The peers of n1. Persisting peer information takes one event loop turn. */
@@ -78,7 +80,7 @@ export class Fixture {
         probe: async (address) => this.foreignNodes.get(address),
       },
       state: { machine: this.machine as StateMachine },
-      featureLevel: 1,
+      featureLevel: NEXT_LEVEL,
       directory: {
         path: 'the data of n1',
         identity: {

@@ -247,7 +247,8 @@ describe('a leader', () => {
     await driven.clock.settle()
     await driven.receive(readIndex())
     const reply = driven.takeSent().find((sent) => sent.type === 'readIndexReply')!
-    assert.deepEqual([client.received, reply.index], [['1 held'], reply.leaderCommit + 1])
+    // The write follows a stamp.
+    assert.deepEqual([client.received, reply.index], [['1 held'], reply.leaderCommit + 2])
   })
 
   it('does not serve a read of a held key that is confirmed in the cycle in which it steps down', async () => {

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { externalIdentity } from '../../../src/kv/access/identity.ts'
 import { bindingId } from '../../../src/kv/access/issuers.ts'
-import { Level, NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
+import { NEWEST_LEVEL } from '../../../src/kv/feature-level.ts'
+import { OldLevel } from '../../../src/kv/old-levels.ts'
 import type { Operation } from '../../../src/kv/types.ts'
 import { EntryKind } from '../../../src/raft/types.ts'
 import { KeptResponses } from '../../../src/replica/health/kept-responses.ts'
@@ -12,12 +13,7 @@ import { tooBusy } from '../../../src/replica/refusals.ts'
 import { ownEntries } from '../../../src/replica/writes/own-entries.ts'
 import { MIB } from '../../../src/common/units.ts'
 import type { AccessChange } from '../../../src/wire/access/access-control.ts'
-import {
-  decodeSessionChange,
-  encodeCommand,
-  encodeSessionChange,
-  withUser,
-} from '../../../src/wire/log/command.ts'
+import { encodeCommand, encodeSessionChange, withUser } from '../../../src/wire/log/command.ts'
 import { NO_ISSUER } from '../../../src/wire/access/issuers.ts'
 import { NO_BYTES } from '../../../src/wire/encoding/protobuf.ts'
 import { bytes, Replica, succeeded } from '../../kv/support.ts'
@@ -44,24 +40,22 @@ interface Owner {
   readonly user?: string
   /** What happens after it has written. */
   readonly changes?: readonly Change[]
-  /** True if no entry that 0.3.0 accepts can close its session. */
-  readonly needsLevel?: boolean
 }
 
 const OWNERS: Readonly<Record<string, Owner>> = {
   'an anonymous client': {},
   'a user': { user: 'ann' },
   'a user without roles': { user: 'ann', changes: [{ action: 'revokeRole', user: 'ann', role: 'root' }] },
-  'a deleted user': { user: 'ann', changes: [DELETE, UNBIND], needsLevel: true },
+  'a deleted user': { user: 'ann', changes: [DELETE, UNBIND] },
   'a deleted user, beside an issuer': { user: 'ann', changes: [DELETE] },
   'an external identity': { user: EXTERNAL },
-  'an external identity without a binding': { user: EXTERNAL, changes: [UNBIND], needsLevel: true },
+  'an external identity without a binding': { user: EXTERNAL, changes: [UNBIND] },
 }
 
 /** The core appends these itself. The first two have no user, and a recovery holds the writes of clients. */
 const CORE_KINDS: readonly EntryKind[] = [EntryKind.NoOp, EntryKind.Configuration, EntryKind.Recovery]
 
-/** A state of 0.3.0, in which the owner has left history, a short and a long lease, and a large response. */
+/** A state from an old level, in which the owner has left history, a short and a long lease, and a large response. */
 async function stateLeftBy({ user, changes = [] }: Owner): Promise<Replica> {
   const replica = await Replica.create()
   let sequence = 0
@@ -71,7 +65,7 @@ async function stateLeftBy({ user, changes = [] }: Owner): Promise<Replica> {
   }
   const change = (each: Change): void =>
     run({ type: 'rights', user: '', role: '', password: NO_BYTES, permission: null, ...each }, 'root')
-  replica.raise(Level.Issuers)
+  replica.raise(OldLevel.Issuers)
   SETUP.forEach(change)
   const open = encodeSessionChange({ type: 'open', ttlMs: 0, user })
   const { session } = succeeded(replica.apply(EntryKind.Session, open))
@@ -86,7 +80,7 @@ async function stateLeftBy({ user, changes = [] }: Owner): Promise<Replica> {
 }
 
 /** Applies everything that a leader proposes within a few seconds, and returns it. No entry may be refused. */
-function lead(state: Replica, common: number): PendingWrite[] {
+function lead(state: Replica): PendingWrite[] {
   const { machine } = state
   const clock = new ManualClock()
   const role = { role: 'leader', term: 1, leader: 'n1' } as const
@@ -95,7 +89,7 @@ function lead(state: Replica, common: number): PendingWrite[] {
   const own = ownEntries(
     clock,
     compactions,
-    { common },
+    { common: NEWEST_LEVEL },
     (count) => new Uint8Array(count).fill(1),
     undefined,
     () => true,
@@ -119,18 +113,11 @@ describe("the leader's own entries", () => {
   for (const [name, owner] of Object.entries(OWNERS)) {
     it(`of every kind take effect on what was left by ${name}`, async () => {
       const replica = await stateLeftBy(owner)
-      const kinds = lead(replica, NEWEST_LEVEL).map(({ kind }) => kind)
+      const kinds = lead(replica).map(({ kind }) => kind)
       assert.deepEqual(new Set([...kinds, ...CORE_KINDS]), new Set(Object.values(EntryKind)))
       const { compactedRevision, leases, sessionCount } = replica.machine
       const stamps = [...leases.all()].map(({ renewedAtMs }) => renewedAtMs)
       assert.deepEqual([compactedRevision, stamps, sessionCount], [3, [1], 0])
-    })
-
-    it(`keep to what 0.3.0 accepts while it is a member, for ${name}`, async () => {
-      const replica = await stateLeftBy(owner)
-      const closes = lead(replica, Level.Issuers).filter(({ kind }) => kind === EntryKind.Session)
-      assert.ok(closes.every(({ data }) => !decodeSessionChange(data).byLeader))
-      assert.equal(replica.machine.sessionCount, owner.needsLevel ? 1 : 0)
     })
   }
 })

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { decodeFeatureLevel, Level } from '../../../src/kv/feature-level.ts'
+import { decodeFeatureLevel, encodeFeatureLevel, OLDEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import { EntryKind, type Role } from '../../../src/raft/types.ts'
 import {
@@ -15,7 +15,7 @@ import { FeatureLevels } from '../../../src/replica/peers/feature-levels.ts'
 import { ManualClock, SkewedClock } from '../../support/manual-clock.ts'
 
 /** A leader whose newest stamp is `stampMs`, and that compacts to `revision`. */
-function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
+function leader(stampMs: number, revision?: number, levels = { common: OLDEST_LEVEL as number }) {
   const clock = new SkewedClock()
   const compactions = { due: () => revision, isPressed: false, isWaiting: false }
   const own = ownEntries(clock, compactions, levels, (count) => new Uint8Array(count))
@@ -23,11 +23,11 @@ function leader(stampMs: number, revision?: number, levels = { common: 0 }) {
   const state = {
     applied,
     clusterTimeMs: stampMs,
-    featureLevel: 0,
+    featureLevel: OLDEST_LEVEL as number,
     sessionCount: 1,
     leases: { longCount: 0 },
     archiveAndStandby: {},
-    lineage: {},
+    lineage: { identity: new Uint8Array(16) },
     accessControl: { enabled: false },
   }
   const due = (role: Role = 'leader') =>
@@ -53,24 +53,39 @@ describe('an idle leader', () => {
   })
 })
 
-describe('the cluster identity', () => {
-  it('is proposed once per term, as soon as a node is leader and all members support the level', () => {
-    const levels = { common: Level.EtcdRules as number }
+describe('a leader that has applied nothing of its term', () => {
+  /** Returns the kinds of its entries, or the level for a rise. One other member is down. */
+  function elected(state: { featureLevel: number; lineage: object }) {
+    const machine = { applied: { index: 0, term: 0 }, archiveAndStandby: {} }
+    const others = [{ id: 'n2', connected: false, featureLevel: 0 }]
     const own = ownEntries(
       new ManualClock(),
       { due: () => undefined, isPressed: false, isWaiting: false },
-      levels,
+      new FeatureLevels(OLDEST_LEVEL + 1, { machine: state as StateMachine }, () => others),
       (count) => new Uint8Array(count),
     )
-    const state = { applied: { index: 0, term: 0 }, featureLevel: 0, archiveAndStandby: {}, lineage: {} }
-    const kindsIn = (term: number) =>
-      own({ role: 'leader', term, leader: 'n1' }, state as unknown as StateMachine).map(({ kind }) => kind)
-    const both = [EntryKind.FeatureLevel, EntryKind.ArchiveOrStandby]
-    assert.deepEqual(kindsIn(1), [])
-    levels.common = Level.Identity
-    assert.deepEqual([1, 1, 2].map(kindsIn), [both, [], both])
+    return (term: number, role: Role = 'leader') =>
+      own({ role, term, leader: 'n1' }, { ...machine, ...state } as unknown as StateMachine).map(
+        ({ kind, data }) => (kind === EntryKind.FeatureLevel ? `level ${decodeFeatureLevel(data)}` : kind),
+      )
+  }
+  const RISE = `level ${OLDEST_LEVEL}`
+
+  it('proposes the oldest level and then an identity, once per term, without waiting for other members', () => {
+    const state = { featureLevel: 0, lineage: {} }
+    const entriesIn = elected(state)
+    const both = [RISE, EntryKind.ArchiveOrStandby]
+    assert.deepEqual(entriesIn(1, 'candidate'), [])
+    assert.deepEqual([entriesIn(1), entriesIn(1), entriesIn(2)], [both, [], both])
+    state.featureLevel = OLDEST_LEVEL
+    assert.deepEqual(entriesIn(3), [EntryKind.ArchiveOrStandby])
     state.lineage = { identity: new Uint8Array(16) }
-    assert.deepEqual(kindsIn(3), [])
+    assert.deepEqual(entriesIn(4), [])
+  })
+
+  it('proposes the oldest level for a state that already has an identity', () => {
+    const entriesIn = elected({ featureLevel: OLDEST_LEVEL - 1, lineage: { identity: new Uint8Array(16) } })
+    assert.deepEqual([entriesIn(1), entriesIn(1)], [[RISE], []])
   })
 })
 
@@ -154,25 +169,27 @@ describe("a leader's timestamps", () => {
 
 describe('the feature level', () => {
   it('is raised once when all members support a higher one, and by the next leader if that entry was lost', () => {
-    const n2 = { id: 'n2', connected: true, featureLevel: 0 }
-    const n3 = { id: 'n3', connected: false, featureLevel: 1 }
-    const levels = new FeatureLevels(1, { machine: { featureLevel: 0 } as StateMachine }, () => [n2, n3])
+    const next = OLDEST_LEVEL + 1
+    const n2 = { id: 'n2', connected: true, featureLevel: OLDEST_LEVEL as number }
+    const n3 = { id: 'n3', connected: false, featureLevel: next }
+    const machine = { featureLevel: OLDEST_LEVEL } as StateMachine
+    const levels = new FeatureLevels(next, { machine }, () => [n2, n3])
     const { due, applied, state } = leader(0, undefined, levels)
     assert.deepEqual(due(), [])
-    n2.featureLevel = 2
+    n2.featureLevel = next + 1
     assert.deepEqual(due(), [], 'n3 may come back with an older release')
     n3.connected = true
     assert.deepEqual(due('follower'), [])
-    const raised = (): number[] =>
-      due().map(({ kind, data }) => (assert.equal(kind, EntryKind.FeatureLevel), decodeFeatureLevel(data)))
+    const raised = (): Uint8Array[] =>
+      due().map(({ kind, data }) => (assert.equal(kind, EntryKind.FeatureLevel), data))
     assert.deepEqual(
       [raised(), raised()],
-      [[1], []],
+      [[encodeFeatureLevel(next)], []],
       'it is in the log: an idle cluster writes no second one',
     )
     applied.term++
-    assert.deepEqual(raised(), [1])
-    state.featureLevel = 1
+    assert.deepEqual(raised(), [encodeFeatureLevel(next)])
+    state.featureLevel = next
     applied.term++
     assert.deepEqual(raised(), [])
   })

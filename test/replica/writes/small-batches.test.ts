@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { DriverFixture, RecordedWrite, TICK_MS } from '../support/driven.ts'
+import { DriverFixture, FIRST_WRITE_INDEX, RecordedWrite, TICK_MS } from '../support/driven.ts'
 
 /** A leader with two uncommitted writes, which gets more after it was busy for a while. */
 async function leaderWith(count: number, busyMs: number) {
@@ -22,7 +22,7 @@ async function leaderWith(count: number, busyMs: number) {
     to: 'n1',
     term,
     success: true,
-    matchIndex: 3,
+    matchIndex: FIRST_WRITE_INDEX + 1,
     conflictIndex: 0,
     conflictTerm: 0,
   } as const

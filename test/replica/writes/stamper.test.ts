@@ -10,9 +10,9 @@ const entryOf = (kind: EntryKind): PendingWrite => ownEntry(kind, new Uint8Array
 const WRITE = entryOf(EntryKind.Command)
 
 /** Returns a function that stamps a batch at a time. A stamp is shown as its cluster time and its time of day. */
-function stamping(isEnabled = true): (atMs: number, ...batch: PendingWrite[]) => string {
+function stamping(): (atMs: number, ...batch: PendingWrite[]) => string {
   let nowMs = 0
-  const stamper = new Stamper({ ...systemClock(), timeOfDay: () => nowMs }, () => isEnabled)
+  const stamper = new Stamper({ ...systemClock(), timeOfDay: () => nowMs })
   const show = ({ kind, data }: PendingWrite): string =>
     kind === EntryKind.Time ? `${decodeTimeStamp(data)}@${readTimeOfDay(data)}` : 'entry'
   return (atMs, ...batch) => {
@@ -41,9 +41,8 @@ describe('Stamper', () => {
     assert.equal(stamping()(5000, ...batch), '0@5000 entry entry 0@5000 entry')
   })
 
-  it('adds nothing for entries that change no keys, or while the level is held', () => {
+  it('adds nothing for entries that change no keys', () => {
     const idle = [EntryKind.Session, EntryKind.ArchiveOrStandby, EntryKind.Expiry].map(entryOf)
     assert.equal(stamping()(5000, ...idle), 'entry entry entry')
-    assert.equal(stamping(false)(5000, WRITE), 'entry')
   })
 })
