@@ -63,9 +63,12 @@ export function nodeLogLevel({
         return channels.invoke(logLevelMethod, { level, node }, node, PEER_TIMEOUT_MS).then(
           (response) => request.succeed(response),
           ({ diagnosis }: StreamStatus) => {
-            const isOld = diagnosis === 'OLDER_RELEASE'
-            const message = isOld ? `${node} runs an older release` : `${node} did not respond to ${id}`
-            request.fail({ ...refusal('UNAVAILABLE', message), notExecuted: isOld })
+            if (diagnosis === 'OLDER_RELEASE')
+              return request.fail(refusal('UNAVAILABLE', `${node} runs an older release`, diagnosis))
+            request.fail({
+              ...refusal('UNAVAILABLE', `${node} did not respond to ${id}`),
+              notExecuted: false,
+            })
           },
         )
       }
