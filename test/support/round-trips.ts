@@ -41,7 +41,6 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
     ]),
   ),
   changeAccessControl: { call: (client) => client.changeAccessControl({ action: 'addRole', role: 'a' }) },
-  changeRights: { call: (client) => client.changeAccessControl({ action: 'addRole', role: 'b' }) },
   revisionAt: { call: (client) => client.revisionAt(now(client)) },
   'get at a time': { call: (client) => client.get('a', { at: now(client) }) },
   'get with times': {
