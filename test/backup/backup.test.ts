@@ -4,7 +4,7 @@ import { Readable } from 'node:stream'
 import { before, describe, it } from 'node:test'
 import { systemClock } from '../../src/common/clock.ts'
 import { DamagedDataError, WrongDirectoryError } from '../../src/common/errors.ts'
-import { Level } from '../../src/kv/feature-level.ts'
+import { OldLevel } from '../../src/kv/old-levels.ts'
 import { KvStateMachine } from '../../src/kv/state-machine.ts'
 import { BackupEncoder } from '../../src/backup/format.ts'
 import { readBackup, type BackupSummary, writeBackup } from '../../src/backup/content.ts'
@@ -126,7 +126,7 @@ describe('restoring', () => {
         lastRevision: 4,
         firstRevision: revision,
       })
-      assert.equal(machine.featureLevel, Level.Lineage, 'releases that know of no ancestors refuse the state')
+      assert.equal(machine.featureLevel, OldLevel.Lineage, 'as when 0.7.0 restores it')
       assert.equal(machine.sessionCount, 0)
       assert.equal(machine.get(bytes('a')), undefined)
       assert.deepEqual(machine.get(bytes('b'))?.value, bytes('2'))

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import * as fc from 'fast-check'
-import { Level, NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
+import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
+import { OldLevel } from '../../src/kv/old-levels.ts'
 import { applyAccessChange } from '../../src/kv/access/changes.ts'
 import { KeyRangeSet } from '../../src/kv/access/key-ranges.ts'
 import { AccessControl } from '../../src/kv/access/access-control.ts'
@@ -115,7 +116,7 @@ describe('an access control change', () => {
         (change) =>
           applyAccessChange(AccessControl.NONE, { ...NONE, ...change }, level) instanceof AccessControl,
       )
-    const before = Level.EtcdRules - 1
+    const before = OldLevel.EtcdRules - 1
     for (const name of ['ann', 'ann.b-c_d@e', 'x'.repeat(128)])
       assert.deepEqual([...add(name, before), ...add(name, NEWEST_LEVEL)], [true, true, true, true], name)
     for (const name of ['team/app', 'a:b', 'a b', '-x', '*', 'zoë', '猫', '<b>', "'"])

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Level } from '../../src/kv/feature-level.ts'
+import { OldLevel } from '../../src/kv/old-levels.ts'
 import type { ApplyResult } from '../../src/kv/types.ts'
 import { keyAfter, WHOLE_RANGE } from '../../src/wire/keys/range.ts'
 import { stepResultsOf } from '../../src/wire/keys/transaction.ts'
@@ -67,7 +68,7 @@ describe('the untaken branch of a transaction', () => {
     it(`is not refused for ${what}, once all nodes support that`, async () => {
       const replica = await Replica.create()
       const body = { conditions: [exists('missing')], then: steps, otherwise: [put('a', 'done')] }
-      for (const level of [Level.First, Level.EtcdRules - 1]) {
+      for (const level of [Level.First, OldLevel.EtcdRules - 1]) {
         replica.raise(level)
         assert.match(refusal(run(replica, body, false)), /LEASE_NOT_FOUND|INVALID_REQUEST/)
       }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { DamagedDataError } from '../../src/common/errors.ts'
-import { Level } from '../../src/kv/feature-level.ts'
+import { OldLevel } from '../../src/kv/old-levels.ts'
 import type { KvLimits } from '../../src/kv/limits.ts'
 import { leaseOf } from '../../src/kv/rows/change.ts'
 import type { StateMachine } from '../../src/kv/types.ts'
@@ -115,7 +115,7 @@ describe('events waiting to be archived', () => {
   })
 
   it('start at their feature level, because older nodes would not store them', async () => {
-    const replica = await archiving({}, Level.EtcdRules)
+    const replica = await archiving({}, OldLevel.EtcdRules)
     grant(replica, 1n)
     assert.equal(replica.machine.events.latest?.leases[0]?.id, 1n)
     replica.raise()

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { AccessControl } from '../../src/kv/access/access-control.ts'
 import { applyAccessChange } from '../../src/kv/access/changes.ts'
-import { Level, NEWEST_LEVEL } from '../../src/wire/feature-level.ts'
+import { NEWEST_LEVEL } from '../../src/wire/feature-level.ts'
+import { OldLevel } from '../../src/kv/old-levels.ts'
 import { type Issuer, NO_ISSUER } from '../../src/wire/access/issuers.ts'
 
 const ISSUER: Issuer = { ...NO_ISSUER, name: 'sso', url: 'urn:typo', audience: 'balsa', kubernetes: true }
@@ -15,13 +16,13 @@ function isApplied(action: 'bind' | 'setIssuer', fields: Partial<Issuer>, level:
 }
 
 describe('an entry about an issuer', () => {
-  it('changes its URL only once all nodes would', () => {
-    assert.equal(isApplied('setIssuer', { url: 'urn:sso' }, Level.SignedTokens - 1), false)
-    assert.equal(isApplied('setIssuer', { url: 'urn:sso' }, Level.SignedTokens), true)
+  it('changes its URL only from the level that allows it', () => {
+    assert.equal(isApplied('setIssuer', { url: 'urn:sso' }, OldLevel.SignedTokens - 1), false)
+    assert.equal(isApplied('setIssuer', { url: 'urn:sso' }, OldLevel.SignedTokens), true)
   })
 
   it('binds an empty prefix that an older leader has accepted', () => {
     const bindings = [{ role: 'root', claims: [{ name: 'sub', value: '', isPrefix: true }] }]
-    for (const level of [Level.Issuers, NEWEST_LEVEL]) assert.ok(isApplied('bind', { bindings }, level))
+    for (const level of [OldLevel.Issuers, NEWEST_LEVEL]) assert.ok(isApplied('bind', { bindings }, level))
   })
 })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { Readable } from 'node:stream'
 import { describe, it } from 'node:test'
 import * as fc from 'fast-check'
-import { Level } from '../../src/kv/feature-level.ts'
+import { OldLevel } from '../../src/kv/old-levels.ts'
 import { decodeMeta, encodeMeta, META_KEY } from '../../src/kv/layout.ts'
 import type { KvStateMachine } from '../../src/kv/state-machine.ts'
 import type { ApplyResult, Checkpoint, Operation } from '../../src/kv/types.ts'
@@ -440,7 +440,7 @@ describe('a full lease table', () => {
   }
 
   it('has a reserve for explicit grants, and lets expiring keys be replaced', async () => {
-    const replica = await full(Level.Identity)
+    const replica = await full(OldLevel.Identity)
     succeeded(replica.run(grant(7n)))
     succeeded(replica.run(expiring('a')))
     succeeded(replica.run(atomically(expiring('a'), expiring('b'))))
@@ -450,7 +450,7 @@ describe('a full lease table', () => {
   })
 
   it('refuses a replacement that leaves the old lease in use', async () => {
-    const replica = await full(Level.Identity)
+    const replica = await full(OldLevel.Identity)
     const sharing = { ...expiring('c'), ttlMs: 0, lease: leaseOf(replica.machine, 'a') }
     assert.equal(refusal(replica.run(atomically(expiring('a'), sharing))), 'RESOURCE_EXHAUSTED')
     succeeded(replica.run(sharing))
@@ -458,7 +458,7 @@ describe('a full lease table', () => {
   })
 
   it('refuses all of that at the feature level of older releases', async () => {
-    const replica = await full(Level.EtcdRules)
+    const replica = await full(OldLevel.EtcdRules)
     for (const operation of [grant(7n), expiring('a'), atomically(expiring('a'))])
       assert.equal(refusal(replica.run(operation)), 'RESOURCE_EXHAUSTED')
   })

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import * as fc from 'fast-check'
-import { Level } from '../../src/kv/feature-level.ts'
+import { OldLevel } from '../../src/kv/old-levels.ts'
 import type { KvTuning } from '../../src/kv/limits.ts'
 import type { ApplyResult, Operation } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
@@ -180,7 +180,7 @@ describe('a quota', () => {
 
   it('needs its feature level and a limit, and leaves no trace in the table', async () => {
     const replica = await Replica.create()
-    replica.raise(Level.Identity)
+    replica.raise(OldLevel.Identity)
     assert.ok('code' in replica.run(setQuota('a', { maxKeys: 1 })))
     replica.raise()
     for (const invalid of [setQuota('a', {}), setQuota('a'.repeat(1025), { maxKeys: 1 }), removeQuota('a')])

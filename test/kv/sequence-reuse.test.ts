@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Level } from '../../src/kv/feature-level.ts'
+import { OldLevel } from '../../src/kv/old-levels.ts'
 import { numberedKey, Prefix } from '../../src/kv/layout.ts'
 import { operationChecksum } from '../../src/kv/operation-checksum.ts'
 import { decodeSession } from '../../src/kv/sessions.ts'
@@ -110,7 +110,7 @@ describe('a sequence number', () => {
   })
 
   it('has no checksum below the feature level, and its retry is accepted above', async () => {
-    const [replica, command] = await inSession(OPERATIONS.put, Level.WriteChecksums - 1)
+    const [replica, command] = await inSession(OPERATIONS.put, OldLevel.WriteChecksums - 1)
     const first = apply(replica, command)
     replica.checkpoint()
     const storeKey = numberedKey(Prefix.Session, command.session)

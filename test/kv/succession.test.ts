@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Level } from '../../src/kv/feature-level.ts'
+import { AccessControl } from '../../src/kv/access/access-control.ts'
+import { NO_TOKENS } from '../../src/kv/access/tokens.ts'
+import { OldLevel } from '../../src/kv/old-levels.ts'
 import { Lineage } from '../../src/kv/history/lineage.ts'
 import { EMPTY_META, type Meta } from '../../src/kv/layout.ts'
 import { assignIdentity, revisionOfNow } from '../../src/kv/succession.ts'
@@ -11,6 +13,7 @@ import {
   archiveOrStandbyChange,
   NO_ARCHIVE_OR_STANDBY,
 } from '../../src/wire/recovery/archive-and-standby.ts'
+import type { Issuer } from '../../src/wire/access/issuers.ts'
 import { isTokenLease } from '../../src/wire/access/token.ts'
 import { bytes, Replica, succeeded } from './support.ts'
 
@@ -24,7 +27,7 @@ const identify = (replica: Replica, name: string) =>
 /** The first revision of a restored cluster, once its first leader has given it an identity. */
 function beginning(meta: Partial<Meta>, from: Partial<InheritOptions>, clockRevision: number): number {
   const { lineage, revision } = successorOf(
-    { ...EMPTY_META, featureLevel: Level.Identity, ...meta },
+    { ...EMPTY_META, featureLevel: OldLevel.Identity, ...meta },
     { clusterId: bytes('old'), ...from },
   )
   return assignIdentity(lineage, revision, identityOf('new'), clockRevision).revision
@@ -32,7 +35,7 @@ function beginning(meta: Partial<Meta>, from: Partial<InheritOptions>, clockRevi
 
 describe('a cluster that succeeds another', () => {
   it("starts from its first leader's clock if its members were restored separately", () => {
-    for (const featureLevel of [Level.EtcdRules, Level.Identity])
+    for (const featureLevel of [OldLevel.EtcdRules, OldLevel.Identity])
       for (const clock of [NOW, NOW + 1000])
         assert.equal(beginning({ revision: 50, featureLevel }, {}, clock), clock)
   })
@@ -42,7 +45,7 @@ describe('a cluster that succeeds another', () => {
   })
 
   it('starts far above all known revisions if the clocks are behind or were never set', () => {
-    for (const featureLevel of [Level.EtcdRules, Level.Identity])
+    for (const featureLevel of [OldLevel.EtcdRules, OldLevel.Identity])
       for (const clock of [0, NOW - 1000])
         for (const firstRevision of [undefined, clock])
           for (const known of [{ revision: NOW }, { revision: 50 }])
@@ -56,9 +59,19 @@ describe('a cluster that succeeds another', () => {
       assert.equal(beginning({ revision: 50 }, { firstRevision }, NOW), firstRevision)
   })
 
-  it('is restored as in the previous release below the feature level for identities', () => {
-    const meta = { ...EMPTY_META, revision: 50, featureLevel: Level.EtcdRules }
+  it('is restored as by 0.7.0 below the feature level for identities', () => {
+    const meta = { ...EMPTY_META, revision: 50, featureLevel: OldLevel.EtcdRules }
     assert.equal(successorOf(meta, { clusterId: bytes('old'), reached: 90 }).revision, 50 + 2 ** 40)
+  })
+
+  it('starts at the level of the issuers or token keys that an archive has added to an older base', () => {
+    const issuers = [{ name: 'sso', url: 'urn:sso', audience: 'balsa', bindings: [] } as unknown as Issuer]
+    const levels = [{}, { issuers }, { issuers, tokens: NO_TOKENS }].map((added) => {
+      const accessControl = new AccessControl({ ...AccessControl.NONE.table, ...added })
+      const meta = { ...EMPTY_META, featureLevel: OldLevel.Counters, accessControl }
+      return successorOf(meta, { clusterId: bytes('old') }).featureLevel
+    })
+    assert.deepEqual(levels, [OldLevel.Counters, OldLevel.Issuers, OldLevel.SignedTokens])
   })
 
   it("records a standby's source and its ancestors, and has no identity of its own yet", () => {
@@ -74,7 +87,7 @@ describe('a cluster that succeeds another', () => {
     const meta = {
       ...EMPTY_META,
       revision: 50,
-      featureLevel: Level.Identity,
+      featureLevel: OldLevel.Identity,
       lineage: new Lineage([], identityOf('3')),
       archiveAndStandby: { ...NO_ARCHIVE_OR_STANDBY, following },
     }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { DamagedDataError } from '../../src/common/errors.ts'
-import { Level } from '../../src/kv/feature-level.ts'
+import { OldLevel } from '../../src/kv/old-levels.ts'
 import { KV_LIMITS, type TimeLimits } from '../../src/kv/limits.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import { encodeTimeStamp } from '../../src/wire/log/command.ts'
@@ -55,7 +55,7 @@ describe('the times of revisions', () => {
 
   it('are unknown before their feature level', async () => {
     const replica = await Replica.create()
-    replica.raise(Level.Times - 1)
+    replica.raise(OldLevel.Times - 1)
     writeAt(replica, [0])
     replica.checkpoint()
     assert.deepEqual(replica.store.under('d'), [])

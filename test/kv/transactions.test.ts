@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { OldLevel } from '../../src/kv/old-levels.ts'
 import { Rng } from '../../campaigns/sim/engine/rng.ts'
 import type { ApplyResult } from '../../src/kv/types.ts'
 import type { PutStep } from '../../src/wire/keys/operations.ts'
@@ -116,6 +117,23 @@ describe('transactions', () => {
     const { user } = process.cpuUsage(began)
     // Visiting each key would take forty million steps.
     assert.ok(user < 500_000, `${user} µs`)
+  })
+
+  it('delete at most 20,000 keys in an entry from before large deletions, and nothing if refused', async () => {
+    const replica = await Replica.create()
+    replica.raise(OldLevel.LargeDeletions - 1)
+    for (let i = 0; i <= 20_000; i++) replica.put(`k${i}`, '')
+    const deleteFrom = (key: string) =>
+      apply(replica, { then: [{ type: 'delete', ...ALL, from: Buffer.from(key), previous: false }] })
+    assert.match(refusal(deleteFrom('k0')), /20001 keys, but the limit is 20000/)
+    assert.equal(replica.value('k1'), '')
+    assert.ok('results' in deleteFrom('k1'))
+    assert.deepEqual([replica.value('k0'), replica.value('k1')], ['', undefined])
+
+    for (let i = 1; i <= 20_000; i++) replica.put(`k${i}`, '')
+    replica.raise(OldLevel.LargeDeletions)
+    assert.ok('results' in deleteFrom('k0'))
+    assert.equal(replica.value('k0'), undefined)
   })
 
   it('compare a range of any size if its first key decides the result', async () => {

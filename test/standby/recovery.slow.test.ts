@@ -42,7 +42,7 @@ class Site implements AsyncDisposable {
   /** Runs a command, and returns its exit code followed by its output. */
   async run(...args: string[]): Promise<string> {
     const world = fakeWorld({ connect: (options) => Promise.resolve(new BalsaClient(options)) })
-    const code = await world.run('--endpoints', this.address, '--time-out', '30s', ...args)
+    const code = await world.run('--endpoints', this.address, '--timeout', '30s', ...args)
     return `${code} ${world.stdout.text}${world.stderr.text}`.replace(/\s+/g, ' ')
   }
 

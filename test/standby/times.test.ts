@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { Feed } from '../../src/backup/archive/writer/feed.ts'
 import type { Journal } from '../../src/backup/archive/writer/journal.ts'
 import { UnavailableError } from '../../src/common/errors.ts'
-import { Level } from '../../src/kv/feature-level.ts'
+import { OldLevel } from '../../src/kv/old-levels.ts'
 import type { ApplyResult } from '../../src/kv/types.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import { timesOfCopy, timesOfReplay } from '../../src/standby/source-times.ts'
@@ -45,7 +45,7 @@ function recordOf(revision: number, span?: TimeSpan): RevisionRecord {
   return { ...EMPTY_RECORD, revision, span, changes: [change] }
 }
 
-async function standby(level: number = Level.Times): Promise<Replica> {
+async function standby(level?: number): Promise<Replica> {
   const replica = await Replica.create()
   replica.raise(level)
   stamp(replica, ARRIVAL_MS)
@@ -76,7 +76,7 @@ describe('times from another cluster', () => {
     ]
     succeeded(apply(source, { ...COPY, revision: 2501, spans: all }))
     const times = (from: number) => Promise.resolve(tableOf(source, from))
-    for await (const spans of timesOfCopy({ times }, replica.machine, 1, 2400))
+    for await (const spans of timesOfCopy({ times }, 1, 2400))
       succeeded(apply(replica, { ...COPY, revision: 2400, spans }))
     assert.deepEqual(
       [1, 1001, 2001].flatMap((from) => tableOf(replica, from)),
@@ -116,11 +116,9 @@ describe('times from another cluster', () => {
     )
   })
 
-  it('are neither sent nor stored below their feature level', async () => {
-    const replica = await standby(Level.Times - 1)
-    const records = [recordOf(2, spanAt(2))]
-    assert.deepEqual(await timesOfReplay({ times: () => assert.fail() }, replica.machine, records), [])
-    succeeded(replay(replica, records))
+  it('are not stored by an entry from below their feature level', async () => {
+    const replica = await standby(OldLevel.Times - 1)
+    succeeded(replay(replica, [recordOf(2, spanAt(2))], [spanAt(2)]))
     assert.deepEqual(tableOf(replica), [])
   })
 

@@ -1,11 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { decodeCommand, encodeCommand } from '../../src/wire/log/command.ts'
-import { Level } from '../../src/wire/feature-level.ts'
-import {
-  featureLevelOfArchiveOrStandby,
-  type ArchiveOrStandbyChange,
-} from '../../src/wire/recovery/archive-and-standby.ts'
+import { list, type MessageType, uint } from '../../src/wire/encoding/codec.ts'
+import { leveled, leveledEnum, leveledOneOf } from '../../src/wire/encoding/leveled.ts'
+import { Level, NEWEST_LEVEL } from '../../src/wire/feature-level.ts'
+import { featureLevelOfArchiveOrStandby } from '../../src/wire/recovery/archive-and-standby.ts'
 import { loadProtos } from '../../src/wire/proto.ts'
 import { NO_BYTES, Writer } from '../../src/wire/encoding/protobuf.ts'
 import {
@@ -54,45 +53,44 @@ describe('the feature level', () => {
     for (const operation of operations) assert.equal(featureLevelOf(operation), Level.First, operation.type)
   })
 
-  it('follows a newer operation, field, step or enum value, at any depth', () => {
+  it('is the first one for everything that was added up to the oldest level', () => {
     const change = { action: 'enable', user: '', role: '', password: NO_BYTES, permission: null }
-    assert.equal(featureLevelOf({ type: 'rights', ...change }), Level.Rights)
     const quota = { prefix: NO_BYTES, maxBytes: 0, maxKeys: 0, mode: 'enforce' } as const
-    assert.equal(featureLevelOf({ type: 'rights', ...change, quota }), Level.Limits)
-    const rateLimit = { subject: '', requestsPerSecond: 0, bytesPerSecond: 0, mode: 'enforce' } as const
-    assert.equal(featureLevelOf({ type: 'rights', ...change, rateLimit }), Level.Limits)
-    assert.equal(featureLevelOf(transaction({}, true)), Level.EtcdRules)
-    const newer: Partial<Transaction>[] = [
-      { conditions: [equal, { ...equal, comparison: 'missingOrNotEqual' }] },
-      { then: [{ ...put, ttlMs: 1 }, put] },
-      { otherwise: [put, { ...put, ttlMs: 1 }] },
-    ]
-    for (const parts of newer) {
-      assert.equal(featureLevelOf(transaction(parts)), Level.EtcdRules)
-      const nested = transaction({ then: [transaction({ otherwise: [transaction(parts)] })] })
-      assert.equal(featureLevelOf(nested), Level.EtcdRules)
-    }
+    const conditions: Condition[] = [{ ...equal, comparison: 'missingOrNotEqual' }]
+    const nested = transaction({ conditions, then: [{ ...put, ttlMs: 1 }] })
+    assert.equal(featureLevelOf({ type: 'rights', ...change, quota }), Level.First)
+    assert.equal(featureLevelOf(transaction({ otherwise: [nested] }, true)), Level.First)
+    const archive = { location: '/a', folder: 'b', lagMs: 1, keepMs: 2, recipients: ['age1'] }
+    assert.equal(featureLevelOfArchiveOrStandby({ type: 'setArchive', archive }), Level.First)
   })
 
-  it('of a standby change counts only the fields that are set', () => {
-    const follow = { type: 'follow', source: 's', sourceId: key, prefix: key } as const
-    const archive = { location: '/a', folder: 'b', lagMs: 1, keepMs: 2, recipients: [] }
-    const levels: [ArchiveOrStandbyChange, Level][] = [
-      [{ type: 'setArchive', archive: undefined }, Level.EtcdRules],
-      [{ ...follow, sourceAncestors: [], mayRecopy: false }, Level.EtcdRules],
-      [{ ...follow, sourceIdentity: NO_BYTES }, Level.Identity],
-      [{ ...follow, sourceAncestors: [{ clusterId: key }] }, Level.Identity],
-      [{ ...follow, mayRecopy: true }, Level.Identity],
-      [{ type: 'identify', identity: key, clockRevision: 0 }, Level.Identity],
-      [{ type: 'stop', source: '', reason: '' }, Level.Identity],
-      [{ type: 'archived', sequence: 0 }, Level.Identity],
-      [{ type: 'quotas', quotas: [] }, Level.Limits],
-      [{ type: 'setArchive', archive }, Level.EtcdRules],
-      [{ type: 'setArchive', archive: { ...archive, recipients: ['age1'] } }, Level.Encryption],
-      [{ type: 'setArchive', archive: { ...archive, keyChanges: 2 } }, Level.Encryption],
-    ]
-    for (const [change, level] of levels)
-      assert.equal(featureLevelOfArchiveOrStandby(change), level, change.type)
+  it('follows a newer field, choice or enum value, at any depth, but only if it is set', () => {
+    type Choice = { type: 'old'; count: number } | { type: 'new'; count: number }
+    interface Tree {
+      readonly added: number
+      readonly color: 'old' | 'new'
+      readonly choice: Choice
+      readonly children: readonly Tree[]
+    }
+    const { First } = Level
+    const newer = (NEWEST_LEVEL + 1) as Level
+    const tree: MessageType<Tree> = leveled<Tree>(() => ({
+      added: [1, uint, newer],
+      color: [2, leveledEnum({ old: First, new: newer }, () => assert.fail()), First],
+      choice: leveledOneOf<Choice>(
+        { old: [3, uint, First, 'count'], new: [4, uint, newer, 'count'] },
+        { needed: 'a choice' },
+      ),
+      children: [5, list(tree, 'children'), First],
+    }))
+    const old: Tree = { added: 0, color: 'old', choice: { type: 'old', count: 1 }, children: [] }
+    assert.equal(tree.levelOf!({ ...old, children: [old] }), First)
+    const additions: Partial<Tree>[] = [{ added: 1 }, { color: 'new' }, { choice: { type: 'new', count: 0 } }]
+    for (const addition of additions) {
+      const leaf = { ...old, ...addition }
+      assert.equal(tree.levelOf!(leaf), newer)
+      assert.equal(tree.levelOf!({ ...old, children: [old, { ...old, children: [leaf, old] }] }), newer)
+    }
   })
 })
 

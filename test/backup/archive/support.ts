@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { Archive, type ArchiveOptions } from '../../../src/backup/archive/archive.ts'
 import { prune } from '../../../src/backup/archive/retention.ts'
 import { MissingObjectError, type ObjectStore } from '../../../src/backup/archive/stores/object-store.ts'
-import { Level } from '../../../src/kv/feature-level.ts'
+import { OldLevel } from '../../../src/kv/old-levels.ts'
 import { Lineage } from '../../../src/kv/history/lineage.ts'
 import { EMPTY_META, encodeMeta } from '../../../src/kv/layout.ts'
 import { BackupEncoder, type BackupFileHead } from '../../../src/backup/format.ts'
@@ -82,7 +82,7 @@ export function writeBase(
     events: { ...NO_ARCHIVE_OR_STANDBY.events, count: eventCount },
   }
   const meta = Buffer.from(
-    encodeMeta({ ...EMPTY_META, featureLevel: Level.Identity, lineage, archiveAndStandby }),
+    encodeMeta({ ...EMPTY_META, featureLevel: OldLevel.Identity, lineage, archiveAndStandby }),
   ).toString('base64')
   const encoder = new BackupEncoder()
   const backup = [

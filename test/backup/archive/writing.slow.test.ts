@@ -36,7 +36,7 @@ async function balsa(endpoint: string, ...args: string[]): Promise<string> {
       return Promise.resolve(Object.assign(client, { status: () => status({ timeoutMs: 30_000 }) }))
     },
   })
-  const code = await world.run('--endpoints', endpoint, '--time-out', '30s', ...args)
+  const code = await world.run('--endpoints', endpoint, '--timeout', '30s', ...args)
   return `${code} ${world.stdout.text}${world.stderr.text}`.replace(/\s+/g, ' ')
 }
 

@@ -4,7 +4,7 @@ import { it } from 'node:test'
 import { requestBytes } from '../../../src/client/dispatch/calls.ts'
 import { indexBudgetsFor } from '../../../src/config/memory.ts'
 import { permissionsForWrite } from '../../../src/kv/access/permissions.ts'
-import { Level } from '../../../src/kv/feature-level.ts'
+import { OldLevel } from '../../../src/kv/old-levels.ts'
 import { operationChecksum } from '../../../src/kv/operation-checksum.ts'
 import { MemoryGauge } from '../../../src/replica/health/memory.ts'
 import { Store } from '../../../src/replica/store.ts'
@@ -25,14 +25,14 @@ const DIGESTS = {
   estimates: 'ee65cedbbb6dc842',
   fastWrites: 'dfc27cc85838090f',
   hotKeys: 'd3be1c51dda73ade',
-  admissions: '4c0077f05badf7e1',
+  admissions: 'a0e0bb5c0307b004',
   lowMemory: '7d62c7d8bcced2b8',
   weights: '4c731fd86b3d0d8c',
   results: '094ac782f4a57b02',
 }
 
 const OPERATIONS = 4000
-const LIMITS = { maxKeyBytes: 16, maxValueBytes: 40, maxRequestBytes: 4096, maxMixedKeyBytes: 8 }
+const LIMITS = { maxKeyBytes: 16, maxValueBytes: 40, maxRequestBytes: 4096 }
 
 function ignore(): void {}
 
@@ -44,8 +44,8 @@ function admissionOf(command: Command): object {
       hold: ignore,
       read: ignore,
       readApplied: ignore,
-      write({ data, takesSpace, featureLevel, changesPermissions }) {
-        admission = { data, takesSpace, featureLevel, changesPermissions }
+      write({ data, takesSpace, changesPermissions }) {
+        admission = { data, takesSpace, changesPermissions }
       },
     },
     LIMITS,
@@ -73,7 +73,7 @@ it('seeded operations have the recorded bytes, checksums, permissions, refusals 
   const seen: Record<string, unknown[]> = {}
   const record = (aspect: string, ...values: unknown[]) => (seen[aspect] ??= []).push(...values)
   const replica = await Replica.create()
-  replica.raise(Level.Times)
+  replica.raise(OldLevel.Times)
   const session = replica.open()
   const gauge = lowMemoryGauge(replica)
   const operations = new RandomOperations('commands')
