@@ -4,7 +4,7 @@ import { describe, it } from 'node:test'
 import type { ClusterStatus } from '../../src/client/admin/status.ts'
 import { ClusterSurvey } from '../../src/console/cluster/survey.ts'
 import { CONDITIONS } from '../../src/health/conditions.ts'
-import type { Problem } from '../../src/health/problems.ts'
+import { conditionOf, type Problem } from '../../src/health/problems.ts'
 import { MAX_STANDBY_LAG_MS } from '../../src/health/progress.ts'
 import { archiveStatus } from '../../src/wire/recovery/archive.ts'
 import { statusResponse, type StatusResponse } from '../../src/wire/admin/cluster.ts'
@@ -16,6 +16,11 @@ const EMPTY = new Uint8Array()
 const archive = { ...archiveStatus.decode(EMPTY), location: '/a', lagMs: 1000, baseAtMs: 1 }
 const follow = { ...followStatus.decode(EMPTY), source: 'b:1', sourceRevision: 1 }
 
+/** A condition that is also the node's health. */
+function reporting(kind: Problem['kind'], message: string): Pick<StatusResponse, 'conditions' | 'health'> {
+  return { health: message, conditions: [{ kind, message }] }
+}
+
 const CASES: readonly (readonly [string, Partial<StatusResponse>, Problem['kind']?])[] = [
   ['a healthy archive and standby', { archive, follow }],
   ['a failing archive', { archive: { ...archive, error: 'no space' } }, 'archive'],
@@ -23,22 +28,32 @@ const CASES: readonly (readonly [string, Partial<StatusResponse>, Problem['kind'
   ['a stalled standby', { follow: { ...follow, error: 'timeout' } }, 'standby'],
   ['a stopped standby', { follow: { ...follow, error: 'diverged', stopped: true } }, 'standby'],
   ['a late standby', { follow: { ...follow, lagMs: 61_000 } }, 'standby'],
-  ['a second cluster', { health: 'two clusters: another still runs on n2' }, 'two clusters'],
+  ['a second cluster', reporting('two clusters', 'two clusters: another still runs on n2'), 'two clusters'],
   ['a quota that rejects writes', { conditions: [{ kind: 'quota', message: 'Rejecting.' }] }, 'quota'],
   ['a slow disk', { conditions: [{ kind: 'disk slow', message: 'a write took 2 s' }] }, 'disk slow'],
-  [
-    'a condition that is also in the health',
-    { health: 'low on memory', conditions: [{ kind: 'memory low', message: 'low on memory' }] },
-    'memory low',
-  ],
-  ['a full disk', { health: 'low on disk space' }, 'disk low'],
-  ['too little memory', { health: 'low on memory' }, 'memory low'],
+  ['a full disk', reporting('disk low', 'low on disk space'), 'disk low'],
+  ['too little memory', reporting('memory low', 'low on memory'), 'memory low'],
   [
     'an old certificate',
     { certificates: [{ port: 'p', expiresAtMs: 1, warning: 'expires' }] },
     'certificate',
   ],
 ]
+
+describe("a node's condition", () => {
+  const of = (health: string, ...kinds: string[]) =>
+    conditionOf({ reachable: true, health, conditions: kinds.map((kind) => ({ kind, message: '' })) })
+
+  it('is the first listed one that replaces its health, whatever the text says', () => {
+    assert.equal(of('no leader', 'disk slow', 'disk low', 'memory low'), 'disk low')
+    assert.equal(of('serving', 'disk slow'), 'serving')
+  })
+
+  it('is an alarm if it does not serve, and lists no such condition that this release knows', () => {
+    for (const health of ['two clusters', 'connected', 'no leader', 'low on memory', 'low on disk'])
+      assert.deepEqual([of(health), of(health, 'disk slow', 'newer')], ['alarm', 'alarm'])
+  })
+})
 
 describe('the list of problems', () => {
   for (const [name, facts, kind] of CASES) {

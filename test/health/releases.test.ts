@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { it } from 'node:test'
-import { NEWEST_LEVEL } from '../../src/wire/feature-level.ts'
+import { NEWEST_LEVEL, OLDEST_LEVEL } from '../../src/wire/feature-level.ts'
 import { oldestReleaseAt } from '../../src/health/releases.ts'
 
 it('the oldest release for a feature level agrees with the table in the manual', () => {
@@ -12,4 +12,8 @@ it('the oldest release for a feature level agrees with the table in the manual',
     assert.equal(oldestReleaseAt(Number(level)), release)
     assert.notEqual(oldestReleaseAt(Number(level) + 1), release)
   }
+})
+
+it('no release is named for a level at which no cluster stays', () => {
+  for (let level = 0; level < OLDEST_LEVEL; level++) assert.equal(oldestReleaseAt(level), undefined)
 })

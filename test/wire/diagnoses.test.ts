@@ -36,21 +36,6 @@ describe('a diagnosis', () => {
     }
   })
 
-  it('advises an upgrade if a node does not know a part of a command', () => {
-    for (const message of [
-      'an increment has an unknown range',
-      'a condition has an unknown subject or comparison',
-    ]) {
-      const sent = encodeErrorDetail({
-        code: 'INVALID_ARGUMENT',
-        message,
-        notExecuted: true,
-        leader: undefined,
-      })
-      assert.match(explain(toError(decodeErrorDetail(sent), { write: true })).advice, /^Upgrade all nodes/)
-    }
-  })
-
   it('decides whether calls fail fast', () => {
     const opens = (error: Error): boolean => {
       const errors = new LastErrors(new Topology(['a:1']))
@@ -67,42 +52,30 @@ describe('a diagnosis', () => {
   })
 
   it('is ignored if only a newer release knows it', () => {
-    assert.equal(receivedDiagnosis('NEW', 'UNAUTHENTICATED', 'this port has TLS'), undefined)
+    assert.equal(receivedDiagnosis('NEW'), undefined)
   })
 
-  it('is recovered after an older follower has dropped it', () => {
-    const callers = [
-      undefined,
-      'ann',
-      externalIdentity('ci', 'job', []),
-      INVALID_LOGIN,
-      INVALID_TOKEN,
-      EXPIRED_TOKEN,
-    ]
-    for (const { diagnosis, ...rest } of [...callers.map(unauthenticated), upgradeRequired()]) {
-      assert.ok(diagnosis, rest.message)
-      assert.equal(decodeErrorDetail(encodeErrorDetail(rest)).diagnosis, diagnosis)
-    }
-  })
-
-  it('is inferred for older nodes', () => {
-    for (const [code, message, diagnosis] of [
-      ['UNAUTHENTICATED', 'this port has TLS: use https://host:port', 'TLS_REQUIRED'],
-      [
-        'UNAUTHENTICATED',
-        'this port asks for a certificate, and none was shown',
-        'CLIENT_CERTIFICATE_REQUIRED',
-      ],
-      [
-        'UNAUTHENTICATED',
-        'the client certificate was rejected: it has expired',
-        'CLIENT_CERTIFICATE_INVALID',
-      ],
-      ['UNAUTHENTICATED', 'the user or the password is wrong', 'LOGIN_INVALID'],
-      ['UNIMPLEMENTED', 'There is no method /balsa.v1.Cluster/SetLimit', 'METHOD_UNKNOWN'],
-      ['INVALID_ARGUMENT', '"join" is not a change of members', 'JOIN_UNSUPPORTED'],
-      ['INVALID_ARGUMENT', 'there is no user "ann"', undefined],
+  it('is set where a caller or a feature is refused', () => {
+    for (const [detail, diagnosis] of [
+      [unauthenticated(undefined), 'LOGIN_REQUIRED'],
+      [unauthenticated('ann'), 'CALLER_UNKNOWN'],
+      [unauthenticated(externalIdentity('ci', 'job', [])), 'CALLER_UNBOUND'],
+      [unauthenticated(INVALID_LOGIN), 'LOGIN_INVALID'],
+      [unauthenticated(INVALID_TOKEN), 'TOKEN_INVALID'],
+      [unauthenticated(EXPIRED_TOKEN), 'TOKEN_INVALID'],
+      [upgradeRequired(), 'OLDER_RELEASE'],
     ] as const)
-      assert.equal(receivedDiagnosis(undefined, code, message), diagnosis, message)
+      assert.equal(decodeErrorDetail(encodeErrorDetail(detail)).diagnosis, diagnosis, detail.message)
+  })
+
+  it('is never inferred from a message, and neither is a reason', () => {
+    for (const [code, message] of [
+      ['UNAUTHENTICATED', 'this port has TLS: use https://host:port'],
+      ['INVALID_ARGUMENT', 'an increment has an unknown range'],
+      ['INVALID_ARGUMENT', 'there is no user "ann"'],
+    ] as const) {
+      const detail = { code, message, notExecuted: true, leader: undefined }
+      assert.deepEqual(decodeErrorDetail(encodeErrorDetail(detail)), detail)
+    }
   })
 })

@@ -26,54 +26,6 @@ const classes: (new (message: string, options?: errors.BalsaErrorOptions) => err
   errors.WrongClusterError,
 ]
 
-/** Errors as nodes of 6a6adbf send them, without a reason. */
-const OLD_MESSAGES: readonly (readonly [errors.ErrorCode, string, errors.ErrorReason | undefined])[] = [
-  ['INVALID_ARGUMENT', 'revision 9 is in the future: the store is at revision 5', 'FUTURE_REVISION'],
-  [
-    'INVALID_ARGUMENT',
-    'lease 7 is not known: it was revoked, has expired, or was never granted',
-    'LEASE_NOT_FOUND',
-  ],
-  ['INVALID_ARGUMENT', 'lease 7 exists already', 'LEASE_EXISTS'],
-  ['INVALID_ARGUMENT', 'lease 7 has too many keys: use several leases', undefined],
-  ['INVALID_ARGUMENT', 'the key has 5000 bytes, at most 4096 are allowed', 'REQUEST_TOO_LARGE'],
-  ['INVALID_ARGUMENT', 'the value has 1572865 bytes, at most 1572864 are allowed', 'REQUEST_TOO_LARGE'],
-  ['INVALID_ARGUMENT', 'the range has a key of 5000 bytes, at most 4096 are allowed', 'REQUEST_TOO_LARGE'],
-  [
-    'INVALID_ARGUMENT',
-    'the request has 5000000 bytes, at most 2097152 are allowed: split it',
-    'REQUEST_TOO_LARGE',
-  ],
-  [
-    'INVALID_ARGUMENT',
-    'the request message has 5000000 bytes, at most 3145728 are allowed: split it',
-    'REQUEST_TOO_LARGE',
-  ],
-  ['INVALID_ARGUMENT', 'there is a user ann already', 'USER_EXISTS'],
-  ['INVALID_ARGUMENT', 'there is no user "ann"', 'USER_NOT_FOUND'],
-  ['UNAUTHENTICATED', 'there is no user "ann"', undefined],
-  ['INVALID_ARGUMENT', 'there is a role editor already', 'ROLE_EXISTS'],
-  ['INVALID_ARGUMENT', 'there is no role "editor"', 'ROLE_NOT_FOUND'],
-  ['INVALID_ARGUMENT', 'ann does not have the role editor', 'ROLE_NOT_GRANTED'],
-  ['INVALID_ARGUMENT', 'editor has no permission for exactly these keys', 'PERMISSION_NOT_GRANTED'],
-  ['INVALID_ARGUMENT', 'add the user root first, or nobody could switch this off again', 'NO_ROOT_USER'],
-  ['INVALID_ARGUMENT', 'root is needed while rights are checked', 'ROOT_IN_USE'],
-  ['INVALID_ARGUMENT', 'root needs this role while rights are checked', 'ROOT_IN_USE'],
-  ['UNAVAILABLE', 'that would endanger the cluster: n4 is not connected to the leader', 'LEARNER_NOT_READY'],
-  ['UNAVAILABLE', 'that would endanger the cluster: n4 still lacks 1001 entries', 'LEARNER_NOT_READY'],
-  [
-    'UNAVAILABLE',
-    'that would endanger the cluster: of the voters n1, n2, only n1 would be connected to the leader, which is no majority',
-    'CLUSTER_AT_RISK',
-  ],
-  [
-    'UNAVAILABLE',
-    'that would endanger the cluster: n4 was added before and is not connected to the leader: repair or remove it first',
-    'CLUSTER_AT_RISK',
-  ],
-  ['UNAVAILABLE', 'an earlier change of members has not ended yet', undefined],
-]
-
 describe('errors over the wire', () => {
   for (const ErrorClass of classes) {
     for (const outcomeUnknown of [true, false]) {
@@ -123,21 +75,9 @@ describe('errors over the wire', () => {
     }
   })
 
-  it('from 6a6adbf get their reason from their message', () => {
-    for (const [code, message, reason] of OLD_MESSAGES) {
-      const bytes = oracleOf('ErrorDetail').serialize({ code, message, notExecuted: true })
-      assert.equal(decodeErrorDetail(bytes).reason, reason, message)
-    }
-  })
-
-  it('keep an explicit reason regardless of their message', () => {
-    for (const [code, message] of OLD_MESSAGES) {
-      const detail = { code, message, notExecuted: true, leader: undefined }
-      const named = encodeErrorDetail({ ...detail, reason: 'INVALID_REQUEST' })
-      assert.equal(decodeErrorDetail(named).reason, 'INVALID_REQUEST')
-      const fromTheFuture = oracleOf('ErrorDetail').serialize({ code, message, reason: 'NOT_KNOWN_YET' })
-      assert.equal(decodeErrorDetail(fromTheFuture).reason, undefined)
-    }
+  it('lose a reason that only a newer release knows', () => {
+    const sent = { code: 'INVALID_ARGUMENT', message: 'no', reason: 'NOT_KNOWN_YET' }
+    assert.equal(decodeErrorDetail(oracleOf('ErrorDetail').serialize(sent)).reason, undefined)
   })
 
   it('with an unknown code become UNAVAILABLE and keep their outcome', () => {

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { InvalidArgumentError } from '../../src/common/errors.ts'
 import { readHeldLocks } from '../../src/coordination/lock-holders.ts'
 import { claimValue } from '../../src/coordination/lock-queue.ts'
-import { type Contender, MAX_LISTED, MAX_QUEUE_DEPTH } from '../../src/wire/admin/locks.ts'
+import { type Contender, MAX_QUEUE_DEPTH } from '../../src/wire/admin/locks.ts'
 
 function contender(permits: number, isElection = false): Contender {
   const value = Buffer.from(claimValue({ permits }))
@@ -12,15 +12,11 @@ function contender(permits: number, isElection = false): Contender {
 }
 
 /** Returns the numbers of permits, holders, listed waiters and all waiters. */
-async function counts(
-  queue: readonly Contender[],
-  waiters = 10,
-  maxDepth = MAX_QUEUE_DEPTH,
-): Promise<number[]> {
+async function counts(queue: readonly Contender[], waiters = 10): Promise<number[]> {
   const name = Buffer.from('pool')
   const { locks } = await readHeldLocks(
     async ({ waiters: depth }) => {
-      if (depth > maxDepth) throw new InvalidArgumentError('too many waiters')
+      if (depth > MAX_QUEUE_DEPTH) throw new InvalidArgumentError('too many waiters')
       return { locks: [{ name, queue: queue.slice(0, depth + 1), waiters: queue.length - 1 }], more: false }
     },
     { prefix: name, after: new Uint8Array(), limit: 1, waiters },
@@ -39,7 +35,7 @@ describe('the holders of a lock', () => {
     assert.deepEqual(await counts([contender(1), reader, reader]), [1, 1, 2, 2])
   })
 
-  it('are all listed, whatever the limit for waiters and the release of the node', async () => {
+  it('are all listed, whatever the limit for waiters', async () => {
     for (const permits of [1, 2, 11, 12, 21, 22, 999, 1000]) {
       for (const length of [1, permits, permits + 1, permits + 1001]) {
         const queue = Array<Contender>(length).fill(contender(permits))
@@ -47,13 +43,6 @@ describe('the holders of a lock', () => {
         for (const waiters of [0, 1, 10, 1000]) {
           const listed = Math.min(waiters, length - holders)
           assert.deepEqual(await counts(queue, waiters), [permits, holders, listed, length - holders])
-          const byOldNode = Math.min(listed, MAX_LISTED + 1 - holders)
-          assert.deepEqual(await counts(queue, waiters, MAX_LISTED), [
-            permits,
-            holders,
-            byOldNode,
-            length - holders,
-          ])
         }
       }
     }

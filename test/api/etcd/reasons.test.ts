@@ -14,7 +14,6 @@ import {
   refusalFor,
   type ErrorDetail,
 } from '../../../src/wire/errors/error-detail.ts'
-import { reasonFromMessage } from '../../../src/wire/errors/legacy-reasons.ts'
 import type { AccessChange } from '../../../src/wire/access/access-control.ts'
 import type { Operation } from '../../../src/wire/types.ts'
 import { readAt, Replica } from '../../kv/support.ts'
@@ -178,15 +177,10 @@ describe("the errors of etcd's API", () => {
     assert.deepEqual(etcdErrorFor(refusalFor('FEATURE_LEVEL_HELD', 'held by n2')), [9, 'held by n2'])
   })
 
-  it('get their reason at the source, with a message that a 6a6adbf node maps to the same error', async () => {
+  it('get their reason at the source', async () => {
     const found = await refusals()
-    for (const [reason, detail] of found) {
+    for (const [reason, detail] of found)
       assert.deepEqual([detail.reason, detail.code], [reason, REASONS[reason]], detail.message)
-      // During a rolling upgrade, 6a6adbf followers derive etcd errors from the leader's message. That version cannot
-      // keep a value or lease yet.
-      if (reason !== 'KEY_NOT_FOUND')
-        assert.equal(reasonFromMessage(detail.code, detail.message), reason, detail.message)
-    }
     assert.deepEqual(new Set(found.map(([reason]) => reason)), new Set(reasons))
   })
 })
