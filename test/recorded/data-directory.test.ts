@@ -2,14 +2,14 @@ import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { DIRECTORY_WITH_SEGMENTS, FORMAT_VERSION } from '../../src/storage/identity.ts'
+import { DIRECTORY_WITHOUT_SEGMENTS, FORMAT_VERSION } from '../../src/storage/identity.ts'
 import { balsa } from '../cli/support/balsa.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { recorded, unpackDirectory } from './recording.ts'
 import { putOnce, withNode } from './small-cluster.ts'
 
 // If this fails, this version cannot use the data of an earlier version with the same format.
-for (const format of [FORMAT_VERSION, DIRECTORY_WITH_SEGMENTS])
+for (const format of [DIRECTORY_WITHOUT_SEGMENTS, FORMAT_VERSION])
   describe(`the recorded data directory of format ${format}`, () => {
     it('is intact, and a node started on it has all the data and keeps working', async () => {
       const parent = temporaryDirectory()

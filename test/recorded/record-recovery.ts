@@ -23,7 +23,7 @@ import { grantLease } from './small-cluster.ts'
 
 // Records the archives, backups and standbys of a release, for `recovery.ts`, its samples, for `samples.test.ts`, a
 // cluster that has grown, for `grown.test.ts`, and the directories for `directories.test.ts`. It adds whichever of these
-// is missing, and replaces nothing.
+// is missing, and replaces nothing. The release must be 0.7.0 or later.
 //
 //     git worktree add ../old COMMIT && (cd ../old && npm ci && npm run build)
 //     node --import ./scripts/lib/preload.mjs test/recorded/record-recovery.ts ../old COMMIT

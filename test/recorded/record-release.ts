@@ -16,7 +16,7 @@ import { grantLease, openSession, putOnce } from './small-cluster.ts'
 //     git worktree add ../old RELEASE && (cd ../old && npm ci && npm run build)
 //     node --import ./scripts/lib/preload.mjs test/recorded/record-release.ts ../old FORMAT
 //
-// FORMAT is the release's data directory version. Existing recordings are never overwritten.
+// RELEASE is 0.7.0 or later, and FORMAT is its data directory version. Existing recordings are never overwritten.
 
 const [folder = '', format = NaN] = process.argv
   .slice(2)
@@ -146,9 +146,8 @@ async function fill(client: Balsa.BalsaClient): Promise<void> {
   await client.put('back', 'for good')
 }
 
-/** Writes data that only later formats support. */
+/** Writes data that the recording of format 2 lacks. */
 async function fillMore(client: Balsa.BalsaClient): Promise<void> {
-  if (format < 3) return
   await client.put('leased', 'for a day', { leaseId: await grantLease(await leaderOf(client)) })
   await client.changeMembers([{ action: 'learner', id: 'n4', peerAddress: '127.0.0.1:1' }])
   await client.changeMembers([{ action: 'remove', id: 'n4' }])

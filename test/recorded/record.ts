@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { DIRECTORY_WITH_SEGMENTS } from '../../src/storage/identity.ts'
+import { FORMAT_VERSION } from '../../src/storage/identity.ts'
 import { balsa } from '../cli/support/balsa.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { addRecording, packDirectory } from './recording.ts'
@@ -14,8 +14,8 @@ import { fill } from './small-cluster.ts'
 const parent = temporaryDirectory()
 await fill(join(parent, 'n1'), async ({ clientAddress }) => {
   // This comes first because a backup checkpoints everything, and the log must have entries beyond the checkpoint.
-  addRecording(DIRECTORY_WITH_SEGMENTS, 'data.json', packDirectory(join(parent, 'n1')))
+  addRecording(FORMAT_VERSION, 'data.json', packDirectory(join(parent, 'n1')))
   const { exitCode, bytes, errors } = await balsa('backup', '-', '--endpoints', clientAddress)
   if (exitCode !== 0) throw new Error(errors)
-  addRecording(DIRECTORY_WITH_SEGMENTS, 'backup', bytes)
+  addRecording(FORMAT_VERSION, 'backup', bytes)
 })

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { BalsaClient } from '../../src/index.ts'
-import { Level } from '../../src/kv/feature-level.ts'
+import { OLDEST_LEVEL } from '../../src/kv/feature-level.ts'
 import { balsa } from '../cli/support/balsa.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
@@ -106,6 +106,8 @@ export function describeRecovery(release: string): void {
       const node = await build.start(directoryOf(release, 'pending'), 'archived', ROOT)
       const { client } = node
       assert.deepEqual(await contentsOf(node), expected.pending)
+      // Releases up to 0.3.0 had passwords before they had signed tokens, but there is no period of grace to report.
+      assert.deepEqual(JSON.parse(await node.balsa('auth', 'status', '--json')), { enabled: true })
       await client.put('round', 'upgraded')
       await client.changeAccessControl({ action: 'deleteUser', user: 'pending' })
       const { revision } = await client.put('upgraded/ttl', 'for a day', { ttlMs: 86_400_000 })
@@ -160,8 +162,8 @@ export function describeEncryption(release: string): void {
       writeFileSync(file, identity, { mode: 0o600 })
       const node = await build.start(directoryOf(release, 'pending'), 'archived', ROOT)
       const { client } = node
-      await until('support for encryption', async () =>
-        (await client.status()).nodes.every(({ featureLevel }) => featureLevel! >= Level.Encryption),
+      await until('the upgrade', async () =>
+        (await client.status()).nodes.every(({ featureLevel }) => featureLevel! >= OLDEST_LEVEL),
       )
       await untilArchived(node, (await client.put('round', 'upgraded')).revision)
       const upgraded = await contentsOf(node)

@@ -1,5 +1,4 @@
 import { existsSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { unaryCall } from '../../src/client/network/unary-call.ts'
 import { BalsaClient } from '../../src/client/client.ts'
@@ -11,7 +10,6 @@ import { openSessionRequest, openSessionResponse } from '../../src/wire/unary/se
 import { grantLeaseRequest, grantLeaseResponse } from '../../src/wire/commands/grant-lease.ts'
 import { putRequest, putResponse } from '../../src/wire/commands/put.ts'
 import { peersOf, type Settings, startMember } from '../support/live-cluster.ts'
-import { until } from '../support/until.ts'
 
 const DAY_MS = 24 * 60 * 60 * 1000
 
@@ -102,10 +100,6 @@ export async function fill(directory: string, ended: (node: RunningNode) => Prom
 
 /** Writes until the log has a closed segment, and leaves no key. */
 async function rotateLog(client: BalsaClient, directory: string): Promise<void> {
-  await until('the first segment', async () => {
-    await client.put('filler', '')
-    return (await readFile(join(directory, 'identity'), 'latin1')).includes('"formatVersion":4')
-  })
   while (!existsSync(join(directory, 'log-3'))) await client.put('filler', Buffer.alloc(100_000))
   await client.delete('filler')
 }
