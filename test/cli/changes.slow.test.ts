@@ -188,7 +188,6 @@ const ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
   'cli/cluster/cluster-members': ['cluster add --dir', 'cluster remove --dir --force'],
   'cli/cluster/cluster-tls.slow': ['cluster start --tls'],
   'cli/effects': ['clients kill'],
-  'cli/habits': ['restore --moment'],
   'cli/keys/import': ['import --dry-run'],
   'cli/keys/lease': ['lease revoke'],
   'cli/keys/once.slow': ['once --lock --trust-exit-code --no-details --grace'],
@@ -196,7 +195,7 @@ const ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
   'cli/keys/wrapped-command.slow': ['lock --grace', 'elect --grace'],
   'cluster/long/damage': ['recover --set-aside --rebuild'],
   'evidence/data-directory.slow': ['backup --allow-lost-log', 'recover --allow-lost-log'],
-  'requests/tokens/cluster.slow': ['user revoke-token', 'auth withdraw-key', 'auth refuse-old-tokens'],
+  'requests/tokens/cluster.slow': ['user revoke-token', 'auth withdraw-key'],
   'standby/recovery.slow': ['follow --prefix --promote --recopy'],
 }
 

@@ -36,7 +36,6 @@ describe('node configuration', () => {
       peerAdvertise,
       peers,
       maxEtcdRequestBytes,
-      maxMixedKeyBytes,
       responseBytes,
       maxWatches,
       isFounder,
@@ -46,10 +45,10 @@ describe('node configuration', () => {
     assert.deepEqual([listen, advertise], ['127.0.0.1:7001', '127.0.0.1:7001'])
     assert.deepEqual([peerListen, peerAdvertise], ['127.0.0.1:8001', '127.0.0.1:8001'])
     assert.deepEqual([...peers], [['n1', '127.0.0.1:8001']])
-    assert.deepEqual([maxEtcdRequestBytes, maxMixedKeyBytes], [undefined, 4096])
+    assert.equal(maxEtcdRequestBytes, undefined)
     for (const [key, value] of Object.entries(rest))
       assert.equal(value, SETTINGS[key as SettingKey].defaultValue, key)
-    assert.equal(Object.keys(config).length, SETTING_KEYS.length + 5)
+    assert.equal(Object.keys(config).length, SETTING_KEYS.length + 4)
     assert.equal(isFounder, false)
     assert.equal(responseBytes, 256 * 1024 * 1024)
     assert.equal(maxWatches, 1_000_000)
@@ -318,6 +317,16 @@ describe('node configuration', () => {
       assert.match(text, /^Invalid configuration: [^\n]*$/, 'one cause makes one problem')
     })
   }
+
+  it('holds no feature level below the oldest', () => {
+    for (const maxFeatureLevel of ['1', '17'])
+      assert.match(problemsOf({ flags: { maxFeatureLevel }, env: {} }), /only at level 18 or higher: remove/)
+    for (const level of [0, 18])
+      assert.equal(
+        resolveConfig({ flags: { maxFeatureLevel: `${level}` }, env: {} }).config.maxFeatureLevel,
+        level,
+      )
+  })
 
   it('reports all problems together', () => {
     const flags = { id: 'n9', peers: 'n1=h:1,n1=h:2,n2', listen: 'nowhere', electionMs: 'soon' }

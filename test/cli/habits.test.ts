@@ -61,10 +61,8 @@ describe('help examples', () => {
   })
 })
 
-describe('command lines from other tools and earlier releases', () => {
+describe('command lines from other tools', () => {
   const accepted: Record<string, unknown[]> = {
-    'get a --time-out 2s': ['get', 'a', { timeout: 2000 }],
-    'restore a --moment 7': ['restore', 'a', { restorePoint: '7' }],
     'get jobs/ --prefix': ['get', { prefix: 'jobs/' }],
     'get "" --prefix --limit 5': ['get', { prefix: '', limit: 5 }],
     'get --prefix --limit 5 jobs/': ['get', { prefix: 'jobs/', limit: 5 }],
@@ -99,6 +97,9 @@ describe('command lines from other tools and earlier releases', () => {
     'cluster start --node 3': /did you mean --nodes\?/,
     'get a --prefix --keys-only': /use `balsa ls`/,
     'put a -x': /unknown option -x\n.*after "--"/,
+    'get a --time-out 2s': /did you mean --timeout\?/,
+    'restore a --moment 7': /unknown option --moment/,
+    'auth refuse-old-tokens': /refuse-old-tokens/,
     'cluster stop': /Ctrl-C/,
     'lease grant 60': /--ttl/,
     'delete a --prefix b': /exactly one prefix/,
@@ -147,7 +148,7 @@ describe('with a node', () => {
     for (const line of ['put a 1 a 2', 'user delete nobody']) {
       const { exitCode, errors } = await run(line)
       assert.equal(exitCode, 2, errors)
-      assert.doesNotMatch(errors, /putMany|changeRights/)
+      assert.doesNotMatch(errors, /putMany|changeAccessControl/)
     }
     assert.equal(
       (await run('lock l -- ./missing')).errors,

@@ -30,7 +30,7 @@ const latin1 = (text: string): Uint8Array => Buffer.from(text, 'latin1')
 const methods: FakeMethods = {
   putMany: () => Promise.resolve({ revision: 1 }),
   transaction: () => Promise.resolve({ revision: 1, succeeded: true, results: [] }),
-  changeRights: () => Promise.resolve(),
+  changeAccessControl: () => Promise.resolve(),
 }
 
 /** Runs a command with its input both in a file and on standard input. Returns its writes, or its error. */

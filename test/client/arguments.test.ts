@@ -77,7 +77,7 @@ describe('arguments', () => {
     [
       'an unknown option of a change of rights',
       () => client.changeAccessControl({ action: 'enable' }, { ttl: 5 } as never),
-      /^changeRights: unknown option ttl/,
+      /^changeAccessControl: unknown option ttl/,
     ],
     ['options that are none', () => client.get('k', 5 as never), /options must be an object, not number/],
     [

@@ -172,7 +172,7 @@ describe('stale reads', () => {
   })
 
   for (const isAnnounced of [true, false])
-    it(`are spread over a node again that has caught up, ${isAnnounced ? 'and says so' : 'on an older release'}`, async () => {
+    it(`are spread over a node again that has caught up, ${isAnnounced ? 'and says so' : 'even if it does not say so'}`, async () => {
       const cluster = new FakeCluster()
       const client = cluster.client({ readFrom: 'any' })
       cluster.n3.isStale = true

@@ -1,8 +1,14 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { unaryCall } from '../../src/client/network/unary-call.ts'
-import { BalsaClient, type ExtendedIf, OutOfBoundsError } from '../../src/index.ts'
-import { Level } from '../../src/wire/feature-level.ts'
+import {
+  BalsaClient,
+  type If,
+  type Is,
+  type Operation,
+  OutOfBoundsError,
+  type TransactionBody,
+} from '../../src/index.ts'
 import type { IncrementOperation } from '../../src/wire/keys/operations.ts'
 import { kvMethods } from '../../src/wire/services.ts'
 import { outOfBoundsIn } from '../../src/wire/keys/transaction.ts'
@@ -123,7 +129,7 @@ describe('an increment with bounds', () => {
 })
 
 describe('a numeric condition', () => {
-  const holds = async (condition: ExtendedIf) => (await client.transaction({ if: [condition] })).succeeded
+  const holds = async (condition: If) => (await client.transaction({ if: [condition] })).succeeded
 
   it('compares integers, takes a missing key for 0, and never holds for other values', async () => {
     await client.putMany({ 'c/12': '12', 'c/-3': '-3', huge: `${MAX_INT64}`, word: '012' })
@@ -150,21 +156,24 @@ describe('a numeric condition', () => {
     }
   })
 
+  it('and an increment fit the types of any other condition and operation', async () => {
+    const [atLeast, atMost]: Is[] = ['>=', '<=']
+    const conditions: If[] = [
+      { key: 'tickets', is: atLeast, value: 0 },
+      { key: 'tickets', is: atMost, value: 1n },
+    ]
+    const increment: Operation = { increment: 'tickets', max: 5 }
+    const body: TransactionBody = { if: conditions, then: [{ transaction: { then: [increment] } }] }
+    const send = <Body extends TransactionBody>(each: Body) => client.transaction(each)
+    let result = await client.transaction(body)
+    const outcomes = [result.succeeded]
+    result = await client.transaction({ if: conditions, then: [increment] })
+    outcomes.push(result.succeeded, (await send(body)).succeeded)
+    assert.deepEqual([outcomes, await text('tickets')], [[true, true, false], '2'])
+  })
+
   it('requires an integer', async () => {
     for (const value of [0.5, NaN, 2 ** 53, MAX_INT64 + 1n])
       await assert.rejects(holds({ key: 'none', value }), /must be a safe integer/)
   })
-})
-
-it('refuses bounds and numeric conditions below their feature level, even with a long key', async () => {
-  await using held = await startLiveNode({ maxFeatureLevel: `${Level.Counters}` })
-  await using early = new BalsaClient({ endpoints: [held.clientAddress], timeoutMs: 60_000 })
-  for (const key of ['n', 'n'.repeat(5000)]) {
-    assert.equal(await early.increment(key), 1)
-    const refusal = { reason: 'FEATURE_LEVEL_HELD' }
-    await assert.rejects(early.increment(key, 1, { min: 0 }), refusal)
-    await assert.rejects(early.transaction({ then: [{ increment: key, max: 5 }] }), refusal)
-    await assert.rejects(early.transaction({ if: [{ key, value: 1 }] }), refusal)
-    await assert.rejects(early.transaction({ if: [{ key, is: '<=', version: 1 }] }), refusal)
-  }
 })

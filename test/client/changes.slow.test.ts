@@ -3,8 +3,12 @@ import { after, before, describe, it } from 'node:test'
 import { realRuntime } from '../support/client-stack.ts'
 import { BalsaClient, type Change, type ChangesOptions, CompactedError } from '../../src/index.ts'
 import { STAMP_VALID_MS } from '../../src/wire/keys/times.ts'
+import { DIRECTORY_WITHOUT_SEGMENTS } from '../../src/storage/identity.ts'
+import { unpackDirectory } from '../recorded/recording.ts'
+import { withNode } from '../recorded/small-cluster.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { ManualClock } from '../support/manual-clock.ts'
+import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 
 const ALL = { prefix: '' }
@@ -113,11 +117,13 @@ describe('client.changes', () => {
     )
   })
 
-  it('needs a revision for changes without times', async () => {
-    await using held = await startLiveNode({ maxFeatureLevel: '15' })
-    await using other = new BalsaClient({ endpoints: [held.clientAddress] })
-    await other.put('k', '1')
-    await assert.rejects(listOf(other.changes(ALL, { since: LONG_AGO })), { reason: 'TIME_NOT_RETAINED' })
-    assert.deepEqual(await listOf(other.changes(ALL, { fromRevision: 1 })), ['k - 1'])
+  it('needs a revision for changes from a release without times', async () => {
+    const data = temporaryDirectory()
+    unpackDirectory(DIRECTORY_WITHOUT_SEGMENTS, data)
+    await withNode(data, async (other) => {
+      const once = { key: 'once' }
+      await assert.rejects(listOf(other.changes(once, { since: LONG_AGO })), { reason: 'TIME_NOT_RETAINED' })
+      assert.deepEqual(await listOf(other.changes(once, { fromRevision: 1 })), ['once - 1'])
+    })
   })
 })

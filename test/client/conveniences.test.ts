@@ -1,15 +1,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { inspect } from 'node:util'
 import { after, before, describe, it } from 'node:test'
-import {
-  BalsaClient,
-  type Entry,
-  type KeyValueClient,
-  KeyvBalsa,
-  LockLostError,
-  type Scan,
-} from '../../src/index.ts'
+import { BalsaClient, KeyvBalsa, LockLostError } from '../../src/index.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { until } from '../support/until.ts'
 
@@ -94,31 +86,6 @@ describe('client conveniences', () => {
     assert.equal(await client.putMany([], { fast: true }), undefined)
     for (const wrong of [null, 'ab', new Date(), new Set(['a'])])
       await assert.rejects(client.putMany(wrong as never), /Error: putMany[^:]*: expected/)
-  })
-
-  it('still accepts test doubles without the new members', async () => {
-    await client.put('double', 'd')
-    const entry = (await client.get('double'))!
-    const mock: Entry = {
-      ...entry,
-      // Internal, so not in the published types.
-      [inspect.custom]: () => '',
-      keyText: '',
-      text: () => '',
-      json: <T>() => 0 as T,
-      toJSON: () => entry.toJSON(),
-    }
-    const scan: Scan<Entry> = {
-      revision: 1,
-      async *[Symbol.asyncIterator]() {
-        yield mock
-      },
-    }
-    const double: Pick<KeyValueClient, 'scan' | 'putMany'> = {
-      scan: () => scan,
-      putMany: (pairs) => Promise.resolve({ revision: pairs.length }),
-    }
-    assert.deepEqual(await double.putMany([]), { revision: 0 })
   })
 
   describe('lock with a task', () => {

@@ -4,11 +4,11 @@ import {
   BalsaClient,
   type Bytes,
   type Entry,
-  type KeyValueClient,
+  type NewValues,
   type Update,
+  type UpdateMany,
   type Value,
 } from '../../src/index.ts'
-import { Level } from '../../src/wire/feature-level.ts'
 import { clientOnManualClock } from '../support/client-stack.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { setLimit } from '../../src/client/admin/operator-call.ts'
@@ -144,22 +144,6 @@ describe('increment', () => {
     await ann.put('n', '1')
     await assert.rejects(ann.increment('n'), { code: 'PERMISSION_DENIED' })
   })
-
-  it('is refused until all nodes support it', async (t) => {
-    await using old = await startLiveNode({}, undefined, Level.Encryption)
-    await using early = new BalsaClient({ endpoints: [old.clientAddress] })
-    await early.put('n', '1', { timeoutMs: 10_000 })
-    // At a timeout, a retry may happen to be in flight. Right after a refusal, none is.
-    const refused = new AbortController()
-    early.once('disconnect', (reason) => refused.abort(reason))
-    const options = { signal: refused.signal, timeoutMs: 10_000 }
-    await assert.rejects(early.increment('n', 1, options), { outcomeUnknown: false })
-    assert.match(String(refused.signal.reason), /a newer release/)
-    const { client: late, clock } = clientOnManualClock(old.clientAddress)
-    t.after(() => late.close())
-    late.once('disconnect', () => clock.pass(500))
-    await assert.rejects(late.increment('n', 1, { timeoutMs: 500 }), /a newer release/)
-  })
 })
 
 describe('updates from one client', () => {
@@ -263,19 +247,22 @@ describe('updates from one client', () => {
     assert.deepEqual([value.json.count, maybe, pair], [2, '{"count":2}', ['1', null]])
   })
 
-  it('still fit the variables, wrappers and test doubles of older programs', async () => {
+  it('fit reused variables and generic wrappers', async () => {
     type Result = Promise<{ revision: number; value?: Value }>
     let result = await client.update('typed', () => 'text')
     if (result.revision > 0) result = await client.update('typed', (entry) => entry?.value ?? 'none')
     const set = <T extends Value>(value: T): Result => client.update('typed', () => value)
     assert.ok((await set('generic')).revision > result.revision)
-    const doubles: Pick<KeyValueClient, 'update'>[] = [
-      { update: async () => ({ revision: 1 }) },
-      { update: async (_key, change) => ({ revision: 1, value: (await change(undefined))! }) },
-      { update: (key, change, options) => client.update(key, change, options) },
-      { update: (key: Bytes, change: Update): Result => client.update(key, change) },
-    ]
-    for (const double of doubles) assert.ok((await double.update('typed', () => '')).revision > 0)
+    const apply = (key: Bytes, change: Update): Result => client.update(key, change)
+    const stored: Awaited<ReturnType<BalsaClient['update']>> = await apply('typed', () => 'any')
+    assert.equal(stored.value, 'any')
+    const one: Pick<BalsaClient, 'update'> = {
+      update: (key, change, options) => client.update(key, change, options),
+    }
+    assert.ok((await one.update('typed', () => '')).revision > 0)
+    const applyMany = (change: UpdateMany): Promise<{ revision: number; values?: NewValues }> =>
+      client.updateMany(['typed'], change)
+    assert.deepEqual((await applyMany(() => ['many'])).values, ['many'])
     const many: Pick<BalsaClient, 'updateMany'> = {
       updateMany: (keys, change) => client.updateMany(keys, change),
     }

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { after, before, describe, it } from 'node:test'
 import { BalsaClient, type If } from '../../src/index.ts'
-import { Level } from '../../src/kv/feature-level.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { until } from '../support/until.ts'
 
@@ -237,18 +236,6 @@ describe('a client of a live node', () => {
     assert.deepEqual(await all((key) => ({ key, notValue: 'same' })), [true, true, false])
     assert.deepEqual(await all((key) => ({ key, value: 'same', is: '!=' })), [false, true, false])
     await assert.rejects(holds({ key: 'a', notValue: '', is: '<' } as never), /cannot be combined with `is`/)
-  })
-
-  it('writes nothing to the log that an older node cannot read', async () => {
-    await using older = await startLiveNode({}, undefined, Level.EtcdRules - 1)
-    await using early = new BalsaClient({ endpoints: [older.clientAddress], timeoutMs: 60_000 })
-    await early.put('ready', '')
-    const bodies = [
-      { then: [{ transaction: { then: [{ put: 'a', value: '', ...HOUR }] } }] },
-      { if: [{ key: 'b', notValue: '' }], then: [{ put: 'b', value: '' }] },
-    ]
-    await Promise.all(bodies.map((body) => assert.rejects(early.transaction(body, { timeoutMs: 100 }))))
-    assert.deepEqual(await keysOf(early.keys({})), ['ready'])
   })
 
   describe('with JSON', () => {

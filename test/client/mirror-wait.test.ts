@@ -13,7 +13,7 @@ async function setUp() {
   const scans = [5, 50]
   const mirror = await Mirror.open(
     {
-      scan: () => ({ revision: scans.shift(), async *[Symbol.asyncIterator]() {} }),
+      scan: () => ({ revision: scans.shift(), async *[Symbol.asyncIterator]() {} }) as never,
       watch: (fromRevision) => client.watch({ key: 'k' }, { fromRevision }),
     },
     { clock, reporter: new Reporter(), timeoutMs: 5000 },

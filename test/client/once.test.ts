@@ -174,7 +174,7 @@ describe('runOnce', () => {
     assert.deepEqual(others, [])
   })
 
-  it('waits for a caller of 0.3.0, and accepts its record', async () => {
+  it('waits for a holder that writes no details, and accepts its record', async () => {
     const old = await client.lock('old')
     const waiting = client.runOnce('old', mustNotRun)
     await queued('old', 2)

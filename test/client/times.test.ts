@@ -134,19 +134,18 @@ describe('a lookup of times', () => {
     waitsForRateLimit: false,
     readTimes: (_query, _options, _complete, reject) => reject(error),
   })
-  const olderNode = failingWith(new InvalidArgumentError('at least one key is required'))
 
-  it('finds none on an older node, but reports other errors', async () => {
-    assert.deepEqual(await new TimesCall(olderNode).spansOf([2]), [])
-    await assert.rejects(new TimesCall(olderNode).pointAt(START, 'revision'), { reason: 'TIME_NOT_RETAINED' })
-    await assert.rejects(queryTimes(failingWith(new TimeoutError('')), { revisions: [2] }), TimeoutError)
+  it('reports its errors', async () => {
+    for (const error of [new InvalidArgumentError('at least one key is required'), new TimeoutError('')])
+      await assert.rejects(queryTimes(failingWith(error), { revisions: [2] }), error)
   })
 
   it('gets the rest of the timeout, or all of it if the call waits for a rate limit', () => {
     let nowMs = 0
     const clock = { ...systemClock(), now: () => nowMs }
     const calls = [false, true].map(
-      (waitsForRateLimit) => new TimesCall({ ...olderNode, clock, waitsForRateLimit }),
+      (waitsForRateLimit) =>
+        new TimesCall({ ...failingWith(new TimeoutError('')), clock, waitsForRateLimit }),
     )
     nowMs = 600
     assert.deepEqual(

@@ -26,7 +26,7 @@ describe('a client whose token is withdrawn', () => {
       env: { BALSA_USER: 'root:a-long-password' },
       connect: (each) => Promise.resolve(new BalsaClient(each)),
     })
-    const code = await world.run('--endpoints', node.clientAddress, '--time-out', '30s', ...line.split(' '))
+    const code = await world.run('--endpoints', node.clientAddress, '--timeout', '30s', ...line.split(' '))
     assert.equal(code, 0, world.stderr.text)
   }
 

@@ -5,7 +5,7 @@ import { status } from '../../src/rpc/status.ts'
 import type { ClientRequest } from '../../src/wire/exchange/frames.ts'
 import { Outcome, warmCluster } from './support.ts'
 
-/** The size limit of an intermediary, such as an older node or a proxy, in bytes. */
+/** The size limit of an intermediary, such as a proxy, in bytes. */
 const LIMIT = 50_000
 
 function sizeOf({ body }: ClientRequest): number {

@@ -3,7 +3,6 @@ import { describe, it } from 'node:test'
 import type { BalsaClient } from '../../src/client/client.ts'
 import type { Operation, TransactionBody } from '../../src/client/keys/transaction.ts'
 import { InvalidArgumentError } from '../../src/common/errors.ts'
-import { Level } from '../../src/kv/feature-level.ts'
 import { EntryKind } from '../../src/raft/types.ts'
 import { Replica } from '../kv/support.ts'
 import { error, FakeCluster, Outcome } from './support.ts'
@@ -196,21 +195,10 @@ describe('deleting a range', () => {
     assert.deepEqual([none, nobody], [0, undefined])
   })
 
-  it('is refused with the limit, deleting nothing, if there are too many keys for an older node', async () => {
-    const pairs = Array.from({ length: 20_001 }, (_, i) => [`k${i}`, ''] as const)
-    const { ended, text } = await clusterWith(Object.fromEntries(pairs))
-    await assert.rejects(
-      ended((client) => client.deleteRange({ prefix: 'k' })),
-      /20001 keys, but the limit is 20000/,
-    )
-    assert.equal(text('k0'), '')
-    assert.equal((await ended((client) => client.deleteRange({ from: 'k1' }))).deleted, 20_000)
-  })
-
-  it('deletes any number of keys once all nodes support it, but limits the response', async () => {
+  it('deletes any number of keys, but limits the response', async () => {
     const pairs = Array.from({ length: 20_001 }, (_, i) => [`k${i}`, 'x'.repeat(200)] as const)
     const { ended, replica } = await clusterWith(Object.fromEntries(pairs))
-    replica.raise(Level.LargeDeletions)
+    replica.raise()
     const { revision } = replica.machine
     await assert.rejects(
       ended((client) => client.deleteRange({ prefix: 'k' }, { previous: true })),

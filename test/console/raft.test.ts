@@ -45,7 +45,7 @@ class Cores {
   clockReadings = 0
   reports = 0
   readonly down = new Set<string>()
-  readonly old = new Set<string>()
+  readonly silent = new Set<string>()
   readonly #plain = new Map(IDS.map((id) => [id, new RaftNode(raftOptions(id, IDS), empty())]))
   readonly nodes = new Map(IDS.map((id) => [id, new RecordedCore(id, () => this.#clockOf(id))]))
   readonly gatherer = new RaftCollector({
@@ -54,7 +54,7 @@ class Cores {
     members: () => IDS.map((id) => ({ id, voter: true, clientAddress: '', connected: !this.down.has(id) })),
     fetchReport: async (id) => {
       this.reports++
-      if (this.old.has(id)) throw new Error('There is no such method')
+      if (this.silent.has(id)) throw new Error('no response')
       return this.nodes.get(id)!.recorder.report()
     },
   })
@@ -212,9 +212,9 @@ describe('the Raft view', () => {
     assert.equal(kept().length, MAX_EVENTS)
   })
 
-  it("infers an older node's vote from the others, and keeps the last state of a dead node", async () => {
+  it("infers a silent node's vote from the others, and keeps the last state of a dead node", async () => {
     const cores = new Cores()
-    cores.old.add('n3')
+    cores.silent.add('n3')
     await cores.gather()
     cores.down.add('n1')
     const { nodes, elections } = await cores.gather()

@@ -59,10 +59,10 @@ describe('the cluster survey', () => {
     assert.deepEqual((await leader()).activity, [{ ageMs: 1900 }, { ageMs: 900 }])
   })
 
-  it('distinguishes an older node, which rejects the request, from a hung one', async () => {
+  it('distinguishes a node that rejects the request from a hung one', async () => {
     const { leader, nodes } = await surveying(failing(status.UNAVAILABLE)).survey.overview(0)
     assert.deepEqual([leader, nodes[1]!.reachable], ['n2', true])
-    assert.match(nodes[1]!.health, /older version/)
+    assert.equal(nodes[1]!.health, 'connected, but does not report its status')
     assert.equal((await surveying(failing(status.DEADLINE_EXCEEDED)).leader()).reachable, false)
   })
 

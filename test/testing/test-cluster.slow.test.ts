@@ -32,11 +32,6 @@ describe('a test cluster', () => {
     await assert.rejects(first.restart(), { code: 'ABORTED' })
   })
 
-  it('can hold a feature level', async () => {
-    await using cluster = await startTestCluster({ settings: { maxFeatureLevel: 9 } })
-    assert.equal((await cluster.client().status()).nodes[0]!.featureLevel, 9)
-  })
-
   it('warns about settings that have no effect, and still starts', async (t) => {
     const { mock } = t.mock.method(process, 'emitWarning', () => {})
     const settings = { voters: 5, removeAfterMs: 60_000, drainMs: 600_000, stopWaitMs: 600_000 }

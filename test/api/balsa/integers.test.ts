@@ -78,7 +78,7 @@ describe('integers in unary requests', () => {
       }
   })
 
-  it("leave an invalid request for the log's codecs, which older nodes use", () => {
+  it("are unknown to the log's codecs", () => {
     const { operation } = commandRequest<IncrementOperation>(INCREMENT, 5).decode(
       encode('IncrementRequest', { amount: 1 }),
     )

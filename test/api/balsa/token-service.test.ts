@@ -1,22 +1,30 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { AccessControl } from '../../../src/kv/access/access-control.ts'
+import { NO_TOKENS } from '../../../src/kv/access/tokens.ts'
 import type { Caller } from '../../../src/rpc/message-stream.ts'
 import { concatParts } from '../../../src/rpc/message-framing.ts'
 import type { UnaryCall } from '../../../src/rpc/unary-call.ts'
 import { Callers } from '../../../src/requests/callers.ts'
 import { tokenHandler } from '../../../src/api/balsa/token-service.ts'
 import { hashPassword } from '../../../src/wire/access/access-control.ts'
-import { oldToken, type TokenClaims } from '../../../src/wire/access/token.ts'
+import { signedToken, signingKeyOf, type TokenClaims } from '../../../src/wire/access/token.ts'
 import { type ErrorDetail, refusal } from '../../../src/wire/errors/error-detail.ts'
 import { issueTokenRequest, issueTokenResponse } from '../../../src/wire/unary/access-control.ts'
 import { systemClock } from '../../../src/common/clock.ts'
 
 const HOUR = 3600
+const KEY = signingKeyOf(Buffer.alloc(32, 1))
+
+function tokenOf(claims: TokenClaims, passwordHash: Uint8Array): string {
+  const origin = { ids: ['a'], keys: [KEY.id], cluster: Buffer.alloc(8), index: 0 }
+  return signedToken(claims, passwordHash, origin, KEY.privateKey)
+}
 
 function accessControlOf(passwords: Readonly<Record<string, Uint8Array>>, enabled = true): AccessControl {
   const users = Object.entries(passwords).map(([name, password]) => ({ name, password, roles: [] }))
-  return new AccessControl({ enabled, changes: 1, roles: [], users })
+  const keys = [{ id: KEY.id, node: 'n1', publicKey: KEY.publicKey, retiredAtMs: 0, isWithdrawn: false }]
+  return new AccessControl({ enabled, changes: 1, roles: [], users, tokens: { ...NO_TOKENS, keys } })
 }
 
 /** A node that only issues tokens. */
@@ -37,7 +45,7 @@ class Issuer {
         respond: (response) => resolve(issueTokenResponse.decode(concatParts(response))),
         fail: ({ details }) => resolve(details ?? ''),
       }
-      const signer = { issue: async (claims: TokenClaims, hash: Uint8Array) => oldToken(claims, hash) }
+      const signer = { issue: async (claims: TokenClaims, hash: Uint8Array) => tokenOf(claims, hash) }
       tokenHandler({ replica: this, callers: new Callers(this), signer, clock: systemClock() }, () => {})(
         call as UnaryCall,
       )
@@ -81,7 +89,7 @@ describe('a token request', () => {
     const stored = Buffer.alloc(50, 1)
     const issuer = new Issuer(accessControlOf({ web: stored }))
     const endMs = (Math.floor(Date.now() / 1000) + HOUR) * 1000
-    const bearer = { authorization: `Bearer ${oldToken({ name: 'web', expiresAtMs: endMs }, stored)}` }
+    const bearer = { authorization: `Bearer ${tokenOf({ name: 'web', expiresAtMs: endMs }, stored)}` }
     assert.equal(((await issuer.issue(bearer)) as { expiresAtMs: number }).expiresAtMs, endMs)
   })
 

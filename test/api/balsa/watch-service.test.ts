@@ -137,7 +137,11 @@ describe('the watch service', { timeout: 20_000 }, () => {
       await ended
     }
     const { cluster, events } = await first(setting.requestWatch())
-    assert.deepEqual([cluster, events.length], [undefined, 1], 'clients of earlier releases get news at once')
+    assert.deepEqual(
+      [cluster, events.length],
+      [undefined, 1],
+      'a client that follows no cluster gets events first',
+    )
   })
 
   it("resumes a watch blocked by the client's other watches as soon as they are read", async () => {

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
-import { Level } from '../../../src/kv/feature-level.ts'
 import { allFeatures, LiveCluster, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
@@ -116,20 +115,5 @@ describe('etcd client tokens', () => {
       forward(10)
       assert.equal(await refusalOf(address, token), undefined)
     }
-  })
-
-  it('expire after an hour while some nodes do not support their leases', async (t) => {
-    await using older = await startLiveNode({}, undefined, Level.EtcdRules - 1)
-    await until('users', async () => {
-      using ask = byGrpc(older.clientAddress)
-      return !('message' in (await ask('Auth.UserAdd', { name: 'root', password: 'pw' })))
-    })
-    await enableAccessControl(older.clientAddress)
-    const forward = movableTime(t)
-    const token = await logIn(older.clientAddress)
-    forward(59)
-    assert.equal(await refusalOf(older.clientAddress, token), undefined)
-    forward(10)
-    assert.equal(await refusalOf(older.clientAddress, token), INVALID_TOKEN)
   })
 })

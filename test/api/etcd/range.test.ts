@@ -14,9 +14,9 @@ import { Scheduler } from '../../../src/common/scheduler.ts'
 const { Range } = methodsOf(loadEtcdProtos(), 'etcdserverpb.KV')
 
 /** A node whose store returns these keys in one page for every range, and counts the requests. */
-function nodeWith(keys: readonly string[], value = new Uint8Array(0)): EtcdNode & { readonly asked: number } {
+function nodeWith(keys: readonly string[]): EtcdNode & { readonly asked: number } {
   const entries = keys.map((key) => ({
-    ...{ key: Buffer.from(key), value, lease: 0n },
+    ...{ key: Buffer.from(key), value: new Uint8Array(0), lease: 0n },
     ...{ createRevision: 2, modRevision: 2, version: 1 },
   }))
   const bytes = rangeResponse.encode({ revision: 2, entries, rest: undefined })
@@ -25,8 +25,6 @@ function nodeWith(keys: readonly string[], value = new Uint8Array(0)): EtcdNode 
     mayReadLocally: () => true,
     checkReadable: async () => {},
     deps: { maxRequestBytes: 2 ** 20, maxTxnOps: 128 },
-    // Not all nodes support etcd's rules, so older revisions are read before the transaction.
-    replica: { machine: { featureLevel: 0 } },
     store: {
       read() {
         node.asked++
@@ -78,17 +76,11 @@ describe("ranges of etcd's API", () => {
     assert.deepEqual(headers, [9, 9, 5, 5])
   })
 
-  it('at older revisions are limited in a transaction, and are not read if it is refused', async () => {
-    const txn = async (node: EtcdNode, count: number): Promise<object> => {
-      const success = Array.from({ length: count }, () => ({ request_range: request({ revision: '2' }) }))
-      const failure = [{ request_delete_range: request({}) }]
-      return kvMethods(node).Txn!({ compare: [], success, failure } as never, {}, 0)
-    }
-    const node = nodeWith(['k'], Buffer.alloc(2 ** 20))
-    // They used to be read concurrently, so a single request could exhaust memory.
-    await assert.rejects(txn(node, 129), /too many operations/)
+  it('are not read if their transaction has too many operations', async () => {
+    const node = nodeWith(['k'])
+    const success = Array.from({ length: 129 }, () => ({ request_range: request({ revision: '2' }) }))
+    const txn = { compare: [], success, failure: [{ request_delete_range: request({}) }] }
+    await assert.rejects(async () => kvMethods(node).Txn!(txn as never, {}, 0), /too many operations/)
     assert.equal(node.asked, 0)
-    await assert.rejects(txn(node, 128), /request is too large/)
-    assert.equal(node.asked, 4)
   })
 })

@@ -6,6 +6,7 @@ import { describe, it } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { gunzipSync, gzipSync } from 'node:zlib'
 import { systemClock } from '../../../src/common/clock.ts'
+import { OldLevel } from '../../../src/kv/old-levels.ts'
 import { KvStateMachine } from '../../../src/kv/state-machine.ts'
 import { FIRST_STATE } from '../../../src/storage/data-directory.ts'
 import { NodeDisk } from '../../../src/storage/node-disk.ts'
@@ -57,7 +58,8 @@ async function stateIn(data: string) {
   await store.open()
   try {
     const machine = await KvStateMachine.restore(store)
-    return { hash: machine.stateHash(), applied: machine.applied, revision: machine.revision }
+    const { accessControl, applied, featureLevel, revision } = machine
+    return { hash: machine.stateHash(), applied, featureLevel, revision, tokens: accessControl.table.tokens }
   } finally {
     await store.close()
   }
@@ -132,12 +134,15 @@ describe('restoring an etcd snapshot', () => {
     assert.deepEqual(await stateIn(other), state)
   })
 
-  it('never accepts tokens of the old kind', async () => {
+  it('never accepts a token that was forged from a password hash', async () => {
     const snapshot = recorded('3.7')
     const hash = await hashPassword('new', snapshot.subarray(-32))
     for (const flags of [[], ['--final']]) {
       const data = temporaryDirectory()
       await balsaOk('restore', saved(snapshot), ...flags, ...PASSWORD, ...member('n1', 'n1', data))
+      // From this state, nodes of 0.7.0 do not accept it either.
+      const { featureLevel, tokens } = await stateIn(data)
+      assert.deepEqual([featureLevel, tokens?.acceptsOld], [OldLevel.SignedTokens, false])
       await using node = await startLiveNode({ data, clusterName: 'moved' })
       const token = forgedToken('root', hash, Date.now() + 3600_000)
       const { errors } = await balsa(
@@ -150,7 +155,7 @@ describe('restoring an etcd snapshot', () => {
         '--timeout',
         '20s',
       )
-      assert.match(errors, /the token was revoked/)
+      assert.match(errors, /the token is invalid/)
     }
   })
 

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { Level } from '../../../src/kv/feature-level.ts'
-import { allFeatures, LiveCluster, startLiveNode, STABLE_LEADER } from '../../support/live-cluster.ts'
+import { allFeatures, LiveCluster, STABLE_LEADER } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { type EtcdCall, byGrpc } from './support/etcd-client.ts'
 
@@ -19,7 +18,6 @@ const txn = (ask: EtcdCall, request: object): Promise<Answer> => ask('KV.Txn', r
 const entry = async (ask: EtcdCall, key: string): Promise<Record<string, string> | undefined> =>
   ((await ask('KV.Range', { key: b(key) })) as { kvs?: Record<string, string>[] }).kvs?.[0]
 
-/** Checks the behavior that also works before all nodes support etcd's rules. */
 async function checkReferences(ask: EtcdCall, lease: string): Promise<void> {
   const key = `kept-${lease}`
   await ask('Lease.LeaseGrant', { ID: lease, TTL: '600' })
@@ -54,12 +52,6 @@ describe("etcd's transactions", () => {
 
   it('keep values and leases, and read older revisions', async () => {
     for (const [at, ask] of asks.entries()) await checkReferences(ask, `${at + 1}`)
-  })
-
-  it("do the same while not all nodes support etcd's rules", async () => {
-    await using older = await startLiveNode({}, undefined, Level.EtcdRules - 1)
-    using ask = byGrpc(older.clientAddress)
-    await checkReferences(ask, '1')
   })
 
   it('are refused only for the branch that is taken', async () => {

@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { BalsaClient, type ClientOptions } from '../../../src/index.ts'
 import { archiveOf } from '../../../src/health/progress.ts'
-import { Level } from '../../../src/wire/feature-level.ts'
 import { withToken } from '../../api/etcd/support/etcd-client.ts'
 import { callConsole } from '../../support/console.ts'
 import { AUDIENCE, IdentityProvider } from '../../support/identity-provider.ts'
@@ -77,7 +76,7 @@ async function balsa(endpoint: string, args: readonly string[], env = {}): Promi
     openBackup,
     connect: (options) => Promise.resolve(new BalsaClient(options)),
   })
-  const code = await world.run('--endpoints', endpoint, '--time-out', '30s', ...args)
+  const code = await world.run('--endpoints', endpoint, '--timeout', '30s', ...args)
   return `${code} ${world.stdout.text}${world.stderr.text}`.replace(/\s+/g, ' ')
 }
 
@@ -324,42 +323,25 @@ describe('an issuer', () => {
     assert.match(await onStandby('issuer', 'ls'), /No issuers/)
   })
 
-  it('waits for its feature level, and is restored from an archive whose base is older', async () => {
+  it('is restored from an archive whose base is older', async () => {
     await using provider = await IdentityProvider.start()
-    const [data, target, dir] = [
-      temporaryDirectory(),
-      temporaryDirectory(),
-      join(temporaryDirectory(), 'new'),
-    ]
-    const add = ['issuer', 'add', 'sso', '--url', provider.url, '--audience', AUDIENCE]
-    const archived = async (client: BalsaClient, revision: number) =>
+    const [target, dir] = [temporaryDirectory(), join(temporaryDirectory(), 'new')]
+    await using node = await startLiveNode()
+    await using client = new BalsaClient({ endpoints: [node.clientAddress] })
+    const archived = (revision: number) =>
       until('the archive', async () => {
         const archive = archiveOf(await client.status())
         return archive !== undefined && archive.baseAtMs > 0 && archive.revision >= revision
       })
-    {
-      await using old = await startLiveNode({ data }, undefined, Level.Issuers - 1)
-      await using client = new BalsaClient({ endpoints: [old.clientAddress] })
-      await until('the level', async () => (await client.status()).nodes[0]!.featureLevel === Level.Counters)
-      assert.match(await balsa(old.clientAddress, [...add, '--time-out', '500ms']), /^3 .*newer release/)
-      assert.match(await balsa(old.clientAddress, ['archive', 'start', target, '--archive-lag', '1s']), /^0/)
-      await archived(client, 0)
-    }
-    await using node = await startLiveNode({ data })
-    await allFeatures([node])
-    await using client = new BalsaClient({ endpoints: [node.clientAddress] })
+    assert.match(await balsa(node.clientAddress, ['archive', 'start', target, '--archive-lag', '1s']), /^0/)
+    await archived(0)
+    const add = ['issuer', 'add', 'sso', '--url', provider.url, '--audience', AUDIENCE]
     assert.match(await balsa(node.clientAddress, add), /^0/)
-    await archived(client, (await client.put('a', '')).revision)
+    await archived((await client.put('a', '')).revision)
     const restore = ['restore', target, '--dir', dir, '--nodes', '1', '--cluster-name', 'new']
     assert.match(await balsa(node.clientAddress, restore), /^0/)
-    // This node would not raise the level itself.
-    await using restored = await startLiveNode(
-      { data: join(dir, 'n1'), clusterName: 'new' },
-      undefined,
-      Level.Counters,
-    )
+    await using restored = await startLiveNode({ data: join(dir, 'n1'), clusterName: 'new' })
     await using reader = new BalsaClient({ endpoints: [restored.clientAddress] })
     assert.deepEqual((await reader.accessControl()).issuers, (await client.accessControl()).issuers)
-    assert.equal((await reader.status()).nodes[0]!.featureLevel, Level.Issuers)
   })
 })

@@ -13,7 +13,7 @@ after(() => void (process.env = env))
 function terminal(isTTY = true) {
   const stdin = Object.assign(new PassThrough(), { isTTY })
   const changes: unknown[] = []
-  const methods = { changeRights: async (change: unknown) => void changes.push(change) }
+  const methods = { changeAccessControl: async (change: unknown) => void changes.push(change) }
   const world = fakeWorld({ stdin, methods, env: { HOME: temporaryDirectory() } })
   world.stdout.isTTY = world.stderr.isTTY = isTTY
   return { stdin, world, changes }

@@ -10,7 +10,7 @@ import { encodeEncryptedBase } from '../../../src/backup/archive/base-format.ts'
 import { encrypting } from '../../../src/cli/backup/backup-target.ts'
 import type { ClusterStatus } from '../../../src/client/admin/status.ts'
 import { AGE } from '../../../src/backup/encryption.ts'
-import { FORMAT_VERSION } from '../../../src/storage/identity.ts'
+import { DIRECTORY_WITHOUT_SEGMENTS } from '../../../src/storage/identity.ts'
 import { recorded } from '../../recorded/recording.ts'
 import { needs, program } from '../../support/needs.ts'
 import { smallCopy } from '../../support/small-backup.ts'
@@ -19,7 +19,8 @@ import { zipOf } from '../../support/zip.ts'
 import { balsa, balsaIn } from '../support/balsa.ts'
 import { type FakeOptions, fakeWorld } from '../support/fake-context.ts'
 
-const backup = recorded(FORMAT_VERSION, 'backup')
+/** Small enough to be mistaken for a key file. */
+const backup = recorded(DIRECTORY_WITHOUT_SEGMENTS, 'backup')
 const dir = temporaryDirectory()
 let files = 0
 
@@ -223,7 +224,11 @@ describe('balsa archive start --encrypt-to', () => {
     const status = { leader: 'n1', nodes: [{ featureLevel: 8 }] } as unknown as ClusterStatus
     const { exitCode, errors } = await run({ methods: { status: async () => status } }, ...start)
     assert.equal(exitCode, 3)
-    assert.match(errors, /requires feature level 9, but the cluster is at level 8/)
+    assert.match(
+      errors,
+      /requires feature level 9, but the cluster is at level 8: its nodes run an older release/,
+    )
+    assert.match(errors, /Upgrade all nodes first/)
   })
 
   it('has a status with the endpoint, the credentials and the keys', async () => {

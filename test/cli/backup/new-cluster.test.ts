@@ -25,7 +25,7 @@ describe('balsa recover --force-new-cluster', () => {
   it("reports the log's extent for comparing survivors, and changes nothing without --yes", async () => {
     const { exitCode, text, before, after } = await force(() => {})
     assert.equal(exitCode, 0)
-    assert.match(text, /last entry has term 3 and index \d+/)
+    assert.match(text, /last entry has term 4 and index \d+/)
     assert.match(text, /Writes that only the lost nodes had are lost/)
     assert.deepEqual(after, before)
   })

@@ -98,20 +98,18 @@ describe('a command that cannot reach a majority', () => {
     assert.match(misled.stderr.text, /^balsa: the peer port/)
   })
 
-  it('counts only voters, and trusts the leader of nodes that do not say who votes', async () => {
+  it('counts only voters', async () => {
     const errorWith = async (reported: ClusterStatus): Promise<string> => {
       const world = fakeWorld({ methods: { ...hanging(0, false, 3000), status: async () => reported } })
       await world.run('get', 'k')
       return world.stderr.text
     }
-    const [learnersDown, votersDown, old] = await Promise.all([
+    const [learnersDown, votersDown] = await Promise.all([
       errorWith({ ...status(2), learners: ['n4', 'n5'] }),
       errorWith({ ...status(3), learners: ['n1', 'n2'] }),
-      errorWith({ ...status(2), leader: 'n1' }),
     ])
     assert.match(learnersDown, /^balsa: n1 knows no leader/)
     assert.match(votersDown, /^balsa: 1 of 3 voters reachable, 2 required/)
-    assert.match(old, /^balsa: n1 knows no leader/)
   })
 
   it('keeps trying once it has made progress', async () => {

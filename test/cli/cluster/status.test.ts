@@ -31,7 +31,7 @@ function node(id: string, role: NodeRole, port: number): NodeStatus {
       totalBytes: 2 ** 40,
       lowOnSpace: id === 'n2',
       checkpointAgeMs: 1234,
-      // n2 runs a version that predates this field.
+      // n2 does not report this.
       stateSpace: id === 'n2' ? null : { liveBytes: 500, historyBytes: 300, reclaimableBytes: 199 },
     },
     cache: { bytes: 2 ** 20, hits: 9, misses: 1 },
@@ -117,6 +117,7 @@ describe('balsa status', () => {
 
   it('fits 80 columns, and lists problems and fixes below the table', async () => {
     const cure = '`balsa recover --data DIR --rebuild --yes`'
+    const diskLow = { kind: 'disk low', message: 'low on disk space, 3 MiB left: no writes' } as const
     const large = {
       lastApplied: 123_456_789_012,
       clientAddress: 'balsa-0.balsa.production.svc.cluster.local:7001',
@@ -127,7 +128,7 @@ describe('balsa status', () => {
         ...large,
         health: `its state differs from that of the others: stop it, and run ${cure}`,
       },
-      { ...node('n2', 'leader', 7002), health: 'low on disk space, 3 MiB left: no writes', version: '1.3.0' },
+      { ...node('n2', 'leader', 7002), health: diskLow.message, conditions: [diskLow], version: '1.3.0' },
       lost('n3', '127.0.0.1:7003'),
     ]
     const world = fakeWorld(withStatus({ ...led, nodes }))

@@ -71,7 +71,7 @@ describe('balsa du and balsa lock ls', () => {
     const { client } = cluster
     await using lock = await client.lock('ls/job')
     await using leadership = await client.elect('ls/vote', { value: 'me' })
-    // This is how etcd's clients and older Balsa clients join.
+    // This is how etcd's clients join.
     await using lease = await client.lease({ ttlMs: 60_000 })
     await client.put(`ls/job/${BigInt(lease.id).toString(16)}`, '', { leaseId: lease.id })
     const { locks } = JSON.parse((await run('lock', 'ls', '--prefix', 'ls/', '--json')).text) as {

@@ -5,9 +5,12 @@ import { after, before, describe, it, mock } from 'node:test'
 import { parseTime } from '../../../src/cli/input/times.ts'
 import { formatRevisionTime, jsonRevisionTime } from '../../../src/cli/output/revision-times.ts'
 import { BalsaClient } from '../../../src/index.ts'
+import { DIRECTORY_WITHOUT_SEGMENTS } from '../../../src/storage/identity.ts'
+import { unpackDirectory } from '../../recorded/recording.ts'
+import { withNode } from '../../recorded/small-cluster.ts'
 import { allFeatures, LiveCluster, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
-import { balsa, balsaIn, balsaOk, realWorld } from '../support/balsa.ts'
+import { balsa, balsaIn, realWorld } from '../support/balsa.ts'
 import { entry, fakeWorld } from '../support/fake-context.ts'
 import { until } from '../../support/until.ts'
 
@@ -110,12 +113,14 @@ describe('the times of changes on the command line', () => {
 })
 
 describe('a time', () => {
-  it('is unknown while the feature level is held', async () => {
-    await using node = await startLiveNode({ maxFeatureLevel: '15' })
-    const run = async (...args: string[]) => (await balsa(...args, '--endpoints', node.clientAddress)).text
-    await balsaOk('put', 'a', '1', '--endpoints', node.clientAddress)
-    assert.equal(await run('history', 'a', '--long'), '2\tunknown\t1\n')
-    assert.match(await run('get', 'a', '--json'), /"created":null.*"modified":null/)
+  it('is unknown if it was written by a release without times', async () => {
+    const data = temporaryDirectory()
+    unpackDirectory(DIRECTORY_WITHOUT_SEGMENTS, data)
+    await withNode(data, async (_client, { clientAddress }) => {
+      const run = async (...args: string[]) => (await balsa(...args, '--endpoints', clientAddress)).text
+      assert.match(await run('history', 'once', '--long'), /^\d+\tunknown\t1\n$/)
+      assert.match(await run('get', 'once', '--json'), /"created":null.*"modified":null/)
+    })
   })
 
   it('is unknown, and fails no read, if a rate limit refuses its lookup', async () => {

@@ -66,7 +66,7 @@ export const CONCURRENT: readonly (readonly Row[])[] = [
     'user password @ long-password',
     'user delete @',
   ],
-  ['user', 'auth status', 'auth keys', ['auth withdraw-key 1', /no .*key/], 'auth refuse-old-tokens'],
+  ['user', 'auth status', 'auth keys', ['auth withdraw-key 1', /no .*key/]],
   [
     'issuer add @ --url https://UNUSED --audience balsa --jwks DIR/jwks.json',
     'issuer bind @ --role root --claim sub=ada',
