@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { describe, it } from 'node:test'
+import { PermissionDeniedError, UnavailableError } from '../../src/common/errors.ts'
 import { pino } from 'pino'
 import {
   type BalsaClient,
@@ -176,6 +177,9 @@ describe('hooks', () => {
     })
     const run = (call: Promise<unknown>) => Promise.allSettled([call, clock.advance(6000)])
     await run(client.getMany(['a']))
+    // The call is repeated after the first error, but not after the second.
+    const errors = [new UnavailableError('stopping'), new PermissionDeniedError('no')]
+    cluster.askMembers = () => Promise.reject(errors.shift()!)
     await run(client.members())
     await run(client.status())
     await run(client.get('a', { signal: AbortSignal.abort() }))
@@ -183,7 +187,7 @@ describe('hooks', () => {
     await run(client.delete('a'))
     assert.deepEqual(calls, [
       'getMany 1 OK',
-      'members 1 UNAVAILABLE',
+      'members 2 PERMISSION_DENIED',
       'status 1 OK',
       'get 0 ABORTED',
       'delete 0 UNAVAILABLE',
