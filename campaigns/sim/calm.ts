@@ -15,11 +15,10 @@ import type { Settings } from './settings.ts'
 export class CalmCluster {
   readonly world: World
 
-  /** @param old nodes that run an older release until the test upgrades them */
-  constructor(seed: number, nodes: number, old: readonly NodeId[] = [], settings: Partial<Settings> = {}) {
-    const upgrades = new Map(old.map((id) => [id, Infinity]))
-    this.world = new World({ ...planOf(seed, { nodes: [nodes], faults: [] }), upgrades, ...settings })
-    for (const node of this.world.nodes) node.start()
+  /** @param down nodes that do not run until the test starts them */
+  constructor(seed: number, nodes: number, down: readonly NodeId[] = [], settings: Partial<Settings> = {}) {
+    this.world = new World({ ...planOf(seed, { nodes: [nodes], faults: [] }), ...settings })
+    for (const node of this.world.nodes) if (!down.includes(node.id)) node.start()
     runMicrotasks()
   }
 

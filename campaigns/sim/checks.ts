@@ -53,6 +53,7 @@ export const CHECKS = {
     excuses: { 'the archive awaits its next check': 'backup-reference.md#archive-failures' },
   },
   'feature level': { mode: 'swarm' },
+  'writes in the first elections': { mode: 'swarm' },
   convergence: { mode: 'swarm' },
   linearizability: { mode: 'swarm' },
   'expiry despite elections': {
@@ -114,14 +115,9 @@ export const CHECKS = {
       'the call has waited long enough': 'grpc-behavior.md#calls-that-a-failover-still-fails',
       'the call requires a leader': 'grpc-behavior.md#calls-that-a-failover-still-fails',
       'the node is stale': 'operations.md#a-stale-node',
-      'a release without tags of writes': 'older-releases.md#older-nodes-and-clients',
-      'a write needs a higher level': 'older-releases.md#feature-levels',
     },
   },
-  'reused sequence numbers': {
-    mode: 'swarm',
-    excuses: { 'a write has no checksum': 'grpc-behavior.md#reused-sequence-numbers' },
-  },
+  'reused sequence numbers': { mode: 'swarm' },
   quotas: {
     mode: 'swarm',
     excuses: {
@@ -139,7 +135,7 @@ export const CHECKS = {
   'good tokens': {
     mode: 'swarm',
     excuses: {
-      'a node does not know the token yet': 'Only a signed token shows a node that it is behind.',
+      'a node does not know the token yet': "An issuer's token cannot show a node that it is behind.",
       'the client has no good token': 'Its source may lack one for longer than a watch waits.',
     },
   },
@@ -166,7 +162,6 @@ export const CHECKS = {
     mode: 'swarm',
     excuses: {
       'the node stopped before the cleanup': 'grpc-behavior.md#canceled-calls',
-      'the leader may lack tags of writes': 'older-releases.md#older-nodes-and-clients',
     },
   },
   'jobs run once': {
@@ -174,7 +169,6 @@ export const CHECKS = {
     excuses: {
       'a task was stopped or threw': 'jobs.md#finished-or-stopped',
       'a task started right after a pause': "Its job's own lock may be gone already.",
-      'a library of 0.3.0 overwrites a record': 'older-releases.md#older-nodes-and-clients',
     },
   },
   'waiting for a lock': {
@@ -208,13 +202,6 @@ export const CHECKS = {
       'its disk was replaced': 'node-reference.md#older-copies',
     },
   },
-  'messages to older releases': {
-    mode: 'swarm',
-    excuses: {
-      'a rollback is not noticed yet': 'A follower learns of it only when its own stream ends.',
-      'an old node was added after the level rose': 'older-releases.md#feature-levels',
-    },
-  },
 
   // ---- self-repair ----
 
@@ -246,8 +233,6 @@ export const CHECKS = {
     excuses: {
       'a compaction overtook a failed target': 'backup-reference.md#the-archive-and-compaction',
       'too many events were waiting': 'backup-reference.md#the-archive-and-compaction',
-      'events are kept only in journals':
-        'Below feature level 7, and until the archive has caught up after that, a crash or a snapshot can lose them.',
       'a standby copied its source again': 'It never had the revisions in between.',
       'a segment is damaged': 'backup-reference.md#archive-failures',
       'a first base arrived late': "The leader's successor had to archive nothing before its own.",
@@ -257,8 +242,6 @@ export const CHECKS = {
     mode: 'recovery',
     excuses: {
       'only the newest base is intact': 'After a damaged segment, no other is certain to lead to the end.',
-      'events have no numbers':
-        'Below feature level 7, a restore from an older base cannot tell that some are missing.',
     },
   },
   'deleting old keys': {
@@ -289,15 +272,12 @@ export const CHECKS = {
     mode: 'recovery',
     excuses: {
       'a TTL is unknown': 'backup-reference.md#what-a-standby-copies',
-      'the source or the standby keeps no times':
-        'etcd has none, and neither do releases below feature level 16.',
+      'the source keeps no times': 'etcd has none.',
     },
   },
   'successors move forward': {
     mode: 'recovery',
     excuses: {
-      'a restore has no clock-based revisions':
-        'Below feature level 7, they are derived from the backup alone.',
       'a cluster has no identity': 'It is known only by its name, which other clusters may share.',
     },
   },

@@ -11,10 +11,9 @@ export interface Coverage {
   readonly traits: readonly string[]
 }
 
-export function coverageOf(stage: Stage, plan: Settings, hasOldNodes = plan.upgrades.size > 0): Coverage {
+export function coverageOf(stage: Stage, plan: Settings): Coverage {
   const { electionMs, heartbeatMs } = DEFAULT_TIMEOUTS
   const planned = Object.entries({
-    [`old nodes: ${plan.oldRelease.name}`]: hasOldNodes,
     'settings: default timeouts': plan.electionMs === electionMs && plan.heartbeatMs === heartbeatMs,
     'settings: a busy CPU': plan.busyShare,
     'settings: guarded puts': plan.hasGuardedPuts,

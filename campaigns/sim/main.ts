@@ -15,7 +15,8 @@
 // fast writes. Unary clients stay on one node and have no session, so followers and learners serve their reads and
 // forward their writes. The summary's `requests` line counts each path. Passwords and gRPC deadlines are not simulated.
 //
-// Some runs start with nodes of an older release, usually the previous one; see releases.ts.
+// Every cluster starts below the oldest feature level, and no client's entry may precede the one that raises it: see
+// floor.ts. A quarter of the runs disturb the leaders until then, and a quarter have a rolling restart.
 //
 // checks.ts names the checks that not every run reaches, and the excuses that skip one or pardon a wrong outcome. The
 // summary says in how many seeds each check ran and was excused.
@@ -63,9 +64,8 @@
 // Clusters at three sites run under the same faults, with an archive target that is sometimes unreachable, slow or
 // loses acknowledgments. Applications write keys, leases, locks, users and roles. An operator (recovery/operator.ts)
 // adds standbys, promotes them, fails back, restores backups and archives, forces new clusters, and wipes or rewinds
-// sources. Some seeds start on an older release, and in some the source proves no identity, like etcd. `--faults
-// lagging-successor` aims at one rare case: a member that caught up by snapshot takes over while the target is
-// unreachable.
+// sources. In some seeds, the source proves no identity, like etcd. `--faults lagging-successor` aims at one rare case:
+// a member that caught up by snapshot takes over while the target is unreachable.
 //
 // In a third of the seeds, clusters also grow from one node or after a recovery, and a restore may miss some nodes
 // (recovery/machines.ts). Members lose their disks and are replaced. A sole founder that starts empty must stop,
@@ -102,7 +102,6 @@ import { FEATURES, type Feature } from './swarm/features.ts'
 import { Totals } from './totals.ts'
 import type { TraceLine } from './trace.ts'
 import type { Breach } from './stage.ts'
-import { OLD_RELEASES, type OldReleaseName } from './releases.ts'
 import type { Mode } from './checks.ts'
 
 interface Flags {
@@ -114,7 +113,6 @@ interface Flags {
   readonly selfRepair?: boolean
   readonly core?: boolean
   readonly features?: Feature[]
-  readonly oldRelease?: OldReleaseName
   readonly nodes?: number[]
   readonly faults?: string[]
   readonly seconds?: number
@@ -207,12 +205,6 @@ const program = new Command('npm run campaign -- sim')
     'cluster sizes to choose from (default: 1,3,5; 1,3,5,7 with --core; 1,3 with --recovery; 3,5 with --self-repair)',
     parseSizes,
   )
-  .addOption(
-    new Option(
-      '--old-release <name>',
-      'the release of old nodes (default: usually the previous one)',
-    ).choices(Object.keys(OLD_RELEASES)),
-  )
   .option('--faults <names>', 'faults to choose from, or `none` (default: all)', parseNames)
   .option('--jobs <count>', 'number of parallel processes', parseInteger, defaultJobs())
   .option('--seconds <seconds>', 'how long to inject faults in each run', parsePositive)
@@ -255,7 +247,6 @@ const options: PlanOptions = {
   selfRepair: flags.selfRepair,
   swarm,
   features: flags.features,
-  oldRelease: flags.oldRelease,
   nodes: flags.nodes ?? defaults.nodes,
   faults: flags.faults ?? defaults.faults,
   troubleMs: flags.seconds === undefined ? undefined : flags.seconds * 1000,
@@ -365,7 +356,6 @@ function flagsOf(failing: PlanOptions): string {
   const parts = failing.recovery ? [' --recovery'] : failing.selfRepair ? [' --self-repair'] : []
   if (flags.core) parts.push(' --core')
   if (failing.features) parts.push(` --features ${failing.features.join(',') || 'none'}`)
-  if (failing.oldRelease) parts.push(` --old-release ${failing.oldRelease}`)
   if (String(nodes) !== String(defaults.nodes)) parts.push(` --nodes ${nodes.join(',')}`)
   if (String(faults) !== String(defaults.faults)) parts.push(` --faults ${faults.join(',') || 'none'}`)
   if (troubleMs !== undefined) parts.push(` --seconds ${troubleMs / 1000}`)

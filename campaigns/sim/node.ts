@@ -5,21 +5,18 @@ import {
   DiskFullError,
   OlderCopyError,
 } from '../../src/common/errors.ts'
-import { decodeFeatureLevel, Level } from '../../src/kv/feature-level.ts'
+import { NEWEST_LEVEL } from '../../src/kv/feature-level.ts'
 import type { ApplyResult, StateMachine } from '../../src/kv/types.ts'
 import type { CallerIdentity } from '../../src/kv/access/identity.ts'
-import { EntryKind, type LogEntry, type NodeId } from '../../src/raft/types.ts'
+import type { LogEntry, NodeId } from '../../src/raft/types.ts'
 import { resolveConfig, type NodeConfig } from '../../src/config/config.ts'
 import type { Store } from '../../src/replica/store.ts'
 import { loadReplica, type LoadedReplica } from '../../src/replica/loading.ts'
 import type { Replica } from '../../src/replica/replica.ts'
 import { IDENTITY_FILE } from '../../src/storage/identity.ts'
-import { FORWARD_FEATURE, READ_INDEX_FEATURE, WRITE_TAG_FEATURE } from '../../src/transport/hello.ts'
 import { Joiner } from '../../src/server/joiner.ts'
 import type { Request } from '../../src/requests/request.ts'
-import { decodeSessionChange } from '../../src/wire/log/command.ts'
-import { decodeExpiry } from '../../src/wire/log/expiry.ts'
-import { fenceMethod, forwardMethod, exchangeMethod, taggedPath } from '../../src/wire/services.ts'
+import { exchangeMethod } from '../../src/wire/services.ts'
 import { clientAddress, peerAddress } from './engine/addresses.ts'
 import type { Events } from './engine/events.ts'
 import { Rng } from './engine/rng.ts'
@@ -27,6 +24,7 @@ import { SimulatedDisk, healthyDisk, type DiskImage } from './engine/disk.ts'
 import type { Network } from './engine/network.ts'
 import { Process } from './engine/process.ts'
 import type { Change } from './engine/rows.ts'
+import { FloorCheck } from './floor.ts'
 import type { Invariants } from './invariants.ts'
 import { joinerConnector, joinerIdentifier } from './self-repair/connector.ts'
 import { clockRateOf, type Settings } from './settings.ts'
@@ -46,14 +44,11 @@ import { Callers } from '../../src/requests/callers.ts'
 import { RequestObserver } from '../../src/telemetry/observer.ts'
 import type { ErrorDetail } from '../../src/wire/errors/error-detail.ts'
 import { TIGHT_WATCH_BYTES, TightBudget } from './tight-budget.ts'
-import type { Caller, IncomingStream } from '../../src/rpc/message-stream.ts'
+import type { Caller } from '../../src/rpc/message-stream.ts'
 import type { ClientAccount, ClientAccounts } from '../../src/rpc/client-accounts.ts'
 import type { NodeCondition } from '../../src/replica/health/conditions.ts'
-import { status } from '../../src/rpc/status.ts'
 import type { TimeModel } from './time-model.ts'
-import { CURRENT_RELEASE, type Release } from './releases.ts'
 import type { Check, Excuse } from './checks.ts'
-import { membersOf } from '../../src/raft/configuration.ts'
 
 export { SILENT }
 
@@ -158,10 +153,8 @@ export class SimulatedNode {
   protected mayBeRetired = false
   /** The error that ended its last process. */
   stopReason: Error | undefined
-  #oldestRelease: Release
-  /** True while it runs the newest release, but with --max-feature-level at the level of its old one. */
-  #isHeld = false
-  #wasRolledBack = false
+  /** Called whenever it wins an election. */
+  onElected: (() => void) | undefined
   #isOff = false
 
   constructor(
@@ -177,7 +170,6 @@ export class SimulatedNode {
     this.#userOf = userOf
     this.#issuerIoOf = issuerIoOf
     this.#isHidden = isHidden
-    this.#oldestRelease = plan.upgrades.has(id) ? plan.oldRelease : CURRENT_RELEASE
     this.#rng = Rng.of(plan.seed, `node ${id}`)
     this.#idRng = Rng.of(plan.seed, `names ${id}`)
     this.#clockRate = this.#normalClockRate = clockRateOf(plan, id)
@@ -213,8 +205,13 @@ export class SimulatedNode {
     return this.up ? this.#node!.replica : undefined
   }
 
+  /** True if it is up, and not paused. */
+  get isRunning(): boolean {
+    return this.up && !this.#process!.paused
+  }
+
   get isReady(): boolean {
-    return this.up && !this.#process!.paused && this.#node!.health.isReady
+    return this.isRunning && this.#node!.health.isReady
   }
 
   /** Makes all later calls from a host share a connection. `onDismissed` is called when the node closes that. */
@@ -290,49 +287,6 @@ export class SimulatedNode {
     this.#world.trace.note(this.id, () => (power ? 'loses power' : 'crashes'))
     this.#die(process, power)
     return true
-  }
-
-  /** True until its upgrade is final: it runs an old release, or holds the level of one. */
-  get isOld(): boolean {
-    return this.#oldestRelease !== CURRENT_RELEASE
-  }
-
-  /** The release that it runs or may be rolled back to. */
-  get oldestRelease(): Release {
-    return this.#oldestRelease
-  }
-
-  /** Switches the node to the newest release. */
-  upgrade(): void {
-    if (!this.isOld) return
-    this.#world.trace.note(this.id, () => 'is upgraded')
-    this.#oldestRelease = CURRENT_RELEASE
-    this.#restart(false)
-  }
-
-  /** Upgrades it with the feature level held. Returns the rollback, or undefined if it runs no old release. */
-  upgradeHeld(): (() => void) | undefined {
-    if (this.#release === CURRENT_RELEASE) return undefined
-    this.#world.trace.note(this.id, () => 'is upgraded with the feature level held')
-    this.#restart(true)
-    return () => {
-      if (!this.#isHeld) return
-      this.#world.trace.note(this.id, () => 'is rolled back')
-      this.#world.countRequest?.('upgrades rolled back')
-      this.#wasRolledBack = true
-      this.#restart(false)
-    }
-  }
-
-  #restart(isHeld: boolean): void {
-    this.#isHeld = isHeld
-    this.configure({ maxFeatureLevel: isHeld ? this.#oldestRelease.level : 0 })
-    if (this.crash(false)) this.start()
-  }
-
-  /** The release that it runs. */
-  get #release(): Release {
-    return this.#isHeld ? CURRENT_RELEASE : this.#oldestRelease
   }
 
   /** Crashes the node after this many I/O steps. */
@@ -440,7 +394,7 @@ export class SimulatedNode {
     if (this.#process !== undefined) this.#process.clock.skewMs = milliseconds
   }
 
-  /** Clears all faults, and makes sure that the node is upgraded and running. */
+  /** Clears all faults, and makes sure that the node is running. */
   heal(): void {
     const { behavior } = this.disk
     behavior.slowness = 1
@@ -450,7 +404,6 @@ export class SimulatedNode {
     behavior.crashIn = behavior.crashAt = undefined
     this.setClockRate(this.#normalClockRate)
     this.resume()
-    this.upgrade()
     this.start()
   }
 
@@ -497,14 +450,7 @@ export class SimulatedNode {
     if (!this.onOlderCopy) this.#world.observer?.started(this.id, replica, loaded)
     const { network } = this.#world
     const [forClients, forPeers] = [clientPortOf(node), peerPortOf(node, loaded)]
-    const { features } = this.#release
     this.#world.checked?.('nodes stay up')
-    if (this.isOld) this.#world.checked?.('messages to older releases')
-    for (const path of features.includes(WRITE_TAG_FEATURE) ? [] : forPeers.keys())
-      if (path === fenceMethod.path || path.endsWith(taggedPath('')))
-        forPeers.set(path, (stream) => stream.end())
-    if (!features.includes(FORWARD_FEATURE))
-      forPeers.set(forwardMethod.path, (stream) => this.#refuseForward(stream))
     const exchange = forClients.get(exchangeMethod.path)!
     forClients.set(exchangeMethod.path, (client) => {
       const send = client.send.bind(client)
@@ -526,7 +472,7 @@ export class SimulatedNode {
     void joiner
       ?.join({
         ...addresses,
-        featureLevel: this.#oldestRelease.level,
+        featureLevel: NEWEST_LEVEL,
         standing: () => replica.standing(),
         learnMembers: (members) => replica.learnMembers(members),
         onPromotable: (listener) => replica.events.promotable.observe(listener),
@@ -551,6 +497,7 @@ export class SimulatedNode {
   #assemble(process: Process, loaded: LoadedReplica): AssembledNode {
     const { network, invariants, times, trace } = this.#world
     const { id, indexScale } = this
+    const floor = new FloorCheck((what) => this.#world.broken('level floor', `${id} ${what}`))
     const watch = (machine: StateMachine): StateMachine => {
       let { revision } = machine
       times?.check(machine)
@@ -561,7 +508,7 @@ export class SimulatedNode {
             if (!process.alive) return
             if (this.#entryMs > 0) this.staySlow(this.#entryMs)
             invariants?.applied(id, entry, result, hash)
-            this.#expectSupported(entry, machine)
+            floor.applied(entry, machine.featureLevel)
             if (machine.revision > revision) times?.applied(entry, machine)
             revision = machine.revision
             this.#world.applied(entry, result, machine, hash)
@@ -593,19 +540,26 @@ export class SimulatedNode {
         issuerIo: this.#issuerIoOf?.(process),
         seed: this.#rng.below(2 ** 32),
         randomBytes: (count) => this.#idRng.bytes(count),
-        featureLevel: this.#release.level,
         instruments: this.#instrumentsOf(process),
       },
     )
     const { replica } = node
+    let ledTerm = 0
     replica.events.stepped.subscribe((inputs, output) => {
       if (!process.alive || this.onOlderCopy) return
       invariants?.stepped(id, inputs, output, replica.core.view())
       trace.stepped(id, inputs, output)
       const { role, term } = output.status ?? replica.status
       const ownTerm = role === 'leader' ? term : output.proposed?.term
-      for (const entry of output.write?.entries ?? [])
-        if (entry.term === ownTerm) times?.appended(entry, process.clock.timeOfDay())
+      for (const entry of output.write?.entries ?? []) {
+        if (entry.term !== ownTerm) continue
+        times?.appended(entry, process.clock.timeOfDay())
+        floor.appended(entry, replica.machine.featureLevel)
+      }
+      if (output.status?.role === 'leader' && term > ledTerm) {
+        ledTerm = term
+        this.onElected?.()
+      }
       if (inputs.some(({ type }) => type === 'pipelineReads'))
         this.#world.countRequest?.(`read rounds pipelined by ${replica.status.role}s`)
       if (output.messages.some((message) => message.type === 'append' && message.isNews))
@@ -617,7 +571,6 @@ export class SimulatedNode {
   #instrumentsOf(process: Process): Instruments {
     const { id, requests } = this
     const [world, userOf] = [this.#world, this.#userOf]
-    const { features } = this.#release
     const served = (request: Request): void => world.served?.(this, request)
     const refused = (error: ErrorDetail): void => void (process.alive && world.refused?.(this, error))
     const failed = (): void => {
@@ -627,20 +580,13 @@ export class SimulatedNode {
       this.budget = new TightBudget(process.clock, (what) => world.countRequest?.(what))
     return {
       budget: this.budget,
-      transportOptions: { features, random: () => this.#rng.unit() },
+      transportOptions: { random: () => this.#rng.unit() },
       wrapTransport: (transport) =>
-        new WatchedTransport(transport, {
-          features,
-          sent: (message) => {
-            if (!process.alive) return
-            world.trace.sent(message)
-            if ('recentWaitMs' in message) this.reportedWaitAt = world.events.now
-            if (!this.onOlderCopy) world.invariants?.sent(message)
-          },
-          received: ({ type }) => {
-            if (!features.includes(READ_INDEX_FEATURE) && (type === 'readIndex' || type === 'readIndexReply'))
-              this.#reportUnsupported(type)
-          },
+        new WatchedTransport(transport, (message) => {
+          if (!process.alive) return
+          world.trace.sent(message)
+          if ('recentWaitMs' in message) this.reportedWaitAt = world.events.now
+          if (!this.onOlderCopy) world.invariants?.sent(message)
         }),
       Callers: class extends Callers {
         override userOf(caller: Caller): CallerIdentity | Promise<CallerIdentity> {
@@ -674,31 +620,6 @@ export class SimulatedNode {
     }
   }
 
-  #refuseForward(stream: IncomingStream): void {
-    if (this.#wasRolledBack) this.#world.excuse?.('a rollback is not noticed yet')
-    else this.#reportUnsupported('Raft.Forward')
-    stream.fail({ code: status.UNIMPLEMENTED, details: 'unknown method', diagnosis: 'METHOD_UNKNOWN' })
-  }
-
-  #reportUnsupported(what: string): void {
-    this.#world.broken('features', `${this.id} runs an older release, but received ${what}`)
-  }
-
-  /** An older release would have to stop at an entry that it does not support. */
-  #expectSupported(entry: LogEntry, { configuration: placed }: StateMachine): void {
-    const [needed, supported] = [levelOf(entry), this.#oldestRelease.level]
-    if (needed <= supported) return
-    const isMember = placed === undefined || membersOf(placed.configuration).includes(this.id)
-    if (isMember || entry.kind !== EntryKind.FeatureLevel) {
-      const what = `${this.id} supports level ${supported}, but entry ${entry.index} requires ${needed}`
-      return this.#world.broken('feature levels', what)
-    }
-    // It stops here, and the operator upgrades it, as its message says.
-    this.#world.excuse?.('an old node was added after the level rose')
-    this.#oldestRelease = CURRENT_RELEASE
-    this.#world.events.after(0, () => this.#restart(false))
-  }
-
   /** The process exited on its own. Restarts it shortly, as a supervisor would. */
   #exited(process: Process, reason: unknown): void {
     if (!process.alive) return
@@ -729,11 +650,6 @@ export class SimulatedNode {
     this.#world.network.died(process, power)
     this.#world.invariants?.stopped(this.id)
   }
-}
-
-/** True while a leader may run a release that cannot tell what became of a forwarded write. */
-export function mayLackWriteTags(nodes: readonly SimulatedNode[]): boolean {
-  return nodes.some(({ oldestRelease }) => !oldestRelease.features.includes(WRITE_TAG_FEATURE))
 }
 
 /** Only a failed or full disk may stop a node. */
@@ -791,12 +707,4 @@ function configOf({ plan, ids }: NodeHost, id: NodeId, clusterName: string): Nod
       stopWaitMs: selfRepair.stopWaitMs,
     }),
   })
-}
-
-/** The feature level that a node needs for an entry. */
-function levelOf(entry: LogEntry): number {
-  if (entry.kind === EntryKind.FeatureLevel) return decodeFeatureLevel(entry.data)
-  if (entry.kind === EntryKind.Expiry && decodeExpiry(entry.data).renewed !== undefined) return Level.Identity
-  if (entry.kind === EntryKind.Session && decodeSessionChange(entry.data).byLeader) return Level.IdleSessions
-  return Level.First
 }

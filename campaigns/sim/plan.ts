@@ -1,15 +1,15 @@
 import { KV_LIMITS, type KvLimits, type KvTuning } from '../../src/kv/limits.ts'
 import type { RetentionPolicy } from '../../src/kv/history/retention.ts'
-import type { NodeId } from '../../src/raft/types.ts'
 import { Rng } from './engine/rng.ts'
 import type { Fault, PlannedFault } from './faults/fault.ts'
+import { FIRST_ELECTIONS } from './faults/first-elections.ts'
 import { FAULTS } from './faults/index.ts'
+import { ROLLING_RESTART } from './faults/node.ts'
 import { SELF_REPAIR_FAULTS } from './self-repair/faults.ts'
 import { selfRepairPlanOf } from './self-repair/plan.ts'
 import type { Settings } from './settings.ts'
 import type { Feature } from './swarm/features.ts'
 import type { World } from './world.ts'
-import { drawOldRelease, OLD_RELEASES, type OldReleaseName, type Release } from './releases.ts'
 import { resolveConfig } from '../../src/config/config.ts'
 
 /** Everything that the seed determines before a run starts. */
@@ -26,8 +26,6 @@ export interface PlanOptions {
   readonly swarm?: boolean | undefined
   /** With `swarm`: turns on exactly these features. */
   readonly features?: readonly Feature[] | undefined
-  /** The release of the old nodes, in runs that have any. Default: usually the previous one. */
-  readonly oldRelease?: OldReleaseName | undefined
   /** The cluster sizes to choose from. */
   readonly nodes: readonly number[]
   /** The names of the faults to choose from. If empty, no faults are injected. */
@@ -55,7 +53,9 @@ export interface PlanOptions {
   readonly clockDrift?: number | undefined
 }
 
-export const ALL_FAULTS: readonly string[] = FAULTS.map(({ name }) => name)
+export const ALL_FAULTS: readonly string[] = [...FAULTS, FIRST_ELECTIONS, ROLLING_RESTART].map(
+  ({ name }) => name,
+)
 
 export const DEFAULT_PLAN: PlanOptions = Object.freeze({ nodes: [1, 3, 5, 7], faults: ALL_FAULTS })
 
@@ -75,6 +75,9 @@ const SIZE_WEIGHTS: Readonly<Record<number, number>> = Object.freeze({ 1: 4, 3: 
 
 /** The minimum number of fault kinds per seed, if that many are available. */
 const MIN_FAULT_KINDS = 3
+
+/** The share of the runs that have a fault which is planned by `occasionally`. */
+const OCCASIONAL_SHARE = 0.25
 
 /** The time that the cluster has to start up before the first fault. */
 const WARMUP_MS = 2500
@@ -108,13 +111,15 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
   const { rate } = options
   const unaryClients = Math.min(nodes, 3)
   const syncMs = rng.pick([0.3, 1, 4])
-  const faults = faultsOf(
-    options.selfRepair ? SELF_REPAIR_FAULTS : FAULTS,
-    seed,
-    nodes,
-    options.troubleMs ?? troubleMs,
-    options,
-  )
+  const all = options.selfRepair ? SELF_REPAIR_FAULTS : FAULTS
+  const faults = numbered([
+    ...faultsOf(all, seed, nodes, options.troubleMs ?? troubleMs, options),
+    // The swarm has a feature for this.
+    ...(options.swarm
+      ? []
+      : occasionally(ROLLING_RESTART, seed, (options.troubleMs ?? troubleMs) / 2, options)),
+    ...occasionally(FIRST_ELECTIONS, seed, 0, options),
+  ])
   const leaseReads = !faults.some(({ fault }) => changesClock(fault))
   const selfRepair = options.selfRepair ? selfRepairPlanOf(seed, nodes) : undefined
   // The other modes size their quotas, links and time limits for small values and idle CPUs.
@@ -158,11 +163,6 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
     leaseReads,
     troubleMs: options.troubleMs ?? troubleMs,
     faults: faults.filter(({ number }) => options.only?.includes(number) ?? true),
-    upgrades:
-      options.faults.length === 0 || options.selfRepair
-        ? new Map()
-        : upgradesOf(seed, nodes, options.troubleMs ?? troubleMs),
-    oldRelease: oldReleaseOf(seed, options),
     minResponses: 200,
     priorities: selfRepair?.priorities ?? new Map(),
     selfRepair,
@@ -171,11 +171,6 @@ export function planOf(seed: number, options: PlanOptions = DEFAULT_PLAN): Plan 
 
 export function busyShareOf(seed: number): number {
   return Rng.of(seed, 'busy').chance(0.2) ? 0.9 : 0
-}
-
-/** @param minLevel the feature level that the old nodes need for what the run does with them */
-export function oldReleaseOf(seed: number, { oldRelease }: PlanOptions, minLevel = 0): Release {
-  return oldRelease ? OLD_RELEASES[oldRelease] : drawOldRelease(Rng.of(seed, 'old release'), minLevel)
 }
 
 /** Heartbeats and ticks dominate the run time, so only some runs have the timeouts that users have. */
@@ -214,14 +209,6 @@ function timeLimitsOf(seed: number): KvLimits['times'] {
   }
 }
 
-/** In some runs, the cluster is upgraded one node at a time, in random order. */
-function upgradesOf(seed: number, nodes: number, troubleMs: number): ReadonlyMap<NodeId, number> {
-  const rng = Rng.of(seed, 'upgrades')
-  if (!rng.chance(0.2)) return new Map()
-  const ids = Array.from({ length: nodes }, (_, i) => `n${i + 1}`).filter(() => rng.chance(0.7))
-  return new Map(ids.map((id) => [id, rng.between(0, troubleMs)]))
-}
-
 /** Usually picks rows so small and tombstones so few that cleaning runs constantly during a 30-second run. */
 function tuningOf(seed: number): Omit<KvTuning, 'cacheBytes'> {
   const rng = Rng.of(seed, 'rows')
@@ -246,6 +233,24 @@ function historyOf(seed: number): RetentionPolicy {
     historyMs: rng.pick([1, 3000, 300_000]),
     maxHistoryBytes: rng.pick([8 * 1024, 1024 * 1024]),
   })
+}
+
+/** Plans a fault once, in some of the runs whose options allow it, and in all that allow no other. */
+export function occasionally<Target>(
+  fault: Fault<Target>,
+  seed: number,
+  latestMs: number,
+  { faults }: PlanOptions,
+): Omit<PlannedFault<Target>, 'number'>[] {
+  const rng = Rng.of(seed, fault.name)
+  if (!faults.includes(fault.name) || !(rng.chance(OCCASIONAL_SHARE) || faults.length === 1)) return []
+  return [{ fault, at: rng.between(0, latestMs), durationMs: fault.durationMs, seed: rng.below(2 ** 32) }]
+}
+
+export function numbered<Target>(
+  faults: readonly Omit<PlannedFault<Target>, 'number'>[],
+): PlannedFault<Target>[] {
+  return faults.map((fault, number) => ({ ...fault, number }))
 }
 
 /** Plans the faults of a run, chosen from those in `all` that the options allow. It ignores `only`. */

@@ -148,7 +148,7 @@ class Run {
     const bursts = new ReadBursts(world)
     bursts.start()
     runMicrotasks()
-    this.#schedule(faults)
+    world.schedule(faults, () => world)
     this.#until(world.plan.troubleMs)
     this.#heal()
     if (world.plan.selfRepair !== undefined && !this.#expectRepair()) {
@@ -195,12 +195,6 @@ class Run {
       new ImpairedMinority(world).expectProgress()
     this.#expectLinearizable()
     return this.#result(performance.now() - startedAt)
-  }
-
-  #schedule(faults: Plan['faults']): void {
-    const world = this.#world
-    for (const [id, at] of world.plan.upgrades) world.events.schedule(at, () => world.node(id).upgrade())
-    world.schedule(faults, () => world)
   }
 
   #until(end: number, done?: () => boolean): boolean {
@@ -445,7 +439,6 @@ class Run {
     if (holders.length === 0 || world.plan.limits.longLeaseMs > RESTARTS.ttlMs || world.breach !== undefined)
       return
     if (world.excuse('a guard may refuse the key', world.swarm !== undefined)) return
-    this.#expectNewestLevel()
     let problem: string | undefined = 'a put got no response'
     holders[0]!.putLast(RESTARTS.ttlMs).then(
       () => (problem = undefined),
@@ -560,7 +553,7 @@ class Run {
     world.excuse('the archive awaits its next check', world.events.now > dueAt)
   }
 
-  /** Every node has the times of all revisions since the upgrade. */
+  /** Every node has the times of all revisions. */
   #expectTimes(): void {
     const world = this.#world
     if (world.swarm === undefined || world.breach !== undefined) return

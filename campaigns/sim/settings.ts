@@ -5,7 +5,6 @@ import type { SummarySettings } from '../../src/storage/state/row-summaries.ts'
 import { Rng } from './engine/rng.ts'
 import type { SelfRepairPlan } from './self-repair/plan.ts'
 import type { SwarmPlan } from './swarm/features.ts'
-import type { Release } from './releases.ts'
 
 /** The part of a plan that nodes and clients see: all but the faults. Times are in milliseconds of virtual time. */
 export interface Settings {
@@ -61,10 +60,6 @@ export interface Settings {
   readonly leaseReads: boolean
   /** The time at which fault injection ends. */
   readonly troubleMs: number
-  /** The nodes that start on an older release, with the times at which they are upgraded. */
-  readonly upgrades: ReadonlyMap<NodeId, number>
-  /** The release on which they start. */
-  readonly oldRelease: Release
   readonly selfRepair?: SelfRepairPlan | undefined
   /** Leader priorities. Default: 1. */
   readonly priorities: ReadonlyMap<NodeId, number>
@@ -79,9 +74,4 @@ export function clockRateOf(
   machine: string,
 ): number {
   return clockDrift === 0 ? 1 : Rng.of(seed, `clock ${machine}`).between(1 - clockDrift, 1 + clockDrift)
-}
-
-/** True if some nodes start on a release that does not support this feature level. */
-export function startsBelow({ oldRelease, upgrades }: Settings, level: number): boolean {
-  return upgrades.size > 0 && oldRelease.level < level
 }

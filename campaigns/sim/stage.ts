@@ -19,7 +19,7 @@ export class Stage implements Judge {
   readonly faults = new Map<string, number>()
   readonly checksRun = new Set<Check>()
   readonly excuses = new Set<Excuse>()
-  /** What distinguishes this run, such as `old nodes: previous`. The summary counts the seeds with each. */
+  /** What distinguishes this run, such as `settings: a busy CPU`. The summary counts the seeds with each. */
   readonly traits = new Set<string>()
   /** True until fault injection ends. */
   isInjectingFaults = true

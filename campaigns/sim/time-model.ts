@@ -1,5 +1,4 @@
 import { revisionAtPoint } from '../../src/client/keys/times.ts'
-import { Level } from '../../src/kv/feature-level.ts'
 import type { StateMachine } from '../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../src/raft/types.ts'
 import { isApproximate, spanOf, STAMP_VALID_MS, type TimeSpan } from '../../src/wire/keys/times.ts'
@@ -10,8 +9,8 @@ import type { Judge } from './checks.ts'
 const TOLERANCE_MS = 2000
 
 interface Written {
-  /** The leader's wall clock at the append. Undefined if the store must not know the time. */
-  readonly atMs: number | undefined
+  /** The leader's wall clock at the append. */
+  readonly atMs: number
   /** Fast writes that a new leader recovered. They are dated only by its next stamp. */
   readonly isRecovered: boolean
 }
@@ -40,9 +39,9 @@ export class TimeModel {
   applied({ kind, term, index }: LogEntry, machine: StateMachine): void {
     const atMs = this.#appendedAt.get(`${term}/${index}`)
     if (kind === EntryKind.ArchiveOrStandby || atMs === undefined) return
-    const { revision, featureLevel } = machine
+    const { revision } = machine
     const isRecovered = this.#judge.excuse('recovered writes are dated later', kind === EntryKind.Recovery)
-    const written = { atMs: featureLevel >= Level.Times ? atMs : undefined, isRecovered }
+    const written = { atMs, isRecovered }
     this.#written.set(revision, written)
     const [span] = machine.readTimes({ revisions: [revision] }).spans
     this.#compare(revision, written, span, !isRecovered)
@@ -54,7 +53,7 @@ export class TimeModel {
   check(
     machine: StateMachine,
     revisions = this.revisionsUpTo(machine.revision),
-    isComplete = machine.featureLevel >= Level.Times,
+    isComplete = true,
   ): number[] {
     if (machine.archiveAndStandby.following?.copyingAfter !== undefined) return []
     const { spans } = machine.readTimes({ revisions })
@@ -105,7 +104,7 @@ export class TimeModel {
 
   /** What `revisionAt` tells a user who noted the time just before a write, or at that very moment. */
   #checkReadsAround(machine: StateMachine, revision: number): void {
-    const writtenMs = this.#written.get(revision)!.atMs!
+    const writtenMs = this.#written.get(revision)!.atMs
     const timeOf = (other: number): number => this.#written.get(other)?.atMs ?? -Infinity
     for (const atMs of [writtenMs - 1, writtenMs]) {
       const { point } = machine.readTimes({ revisions: [], atMs })
@@ -132,17 +131,11 @@ export class TimeModel {
   #compare(revision: number, written: Written, span: TimeSpan | undefined, isRequired: boolean): void {
     const { atMs, isRecovered } = written
     // The span of recovered writes lies between readings of two different clocks.
-    if (this.#judge.excuse('wall clocks are wrong', isRecovered && this.#hasSkew && atMs !== undefined))
-      return
+    if (this.#judge.excuse('wall clocks are wrong', isRecovered && this.#hasSkew)) return
     // A clock that is set back a little ends the open span early.
     const slackMs = this.#hasSkew ? STAMP_VALID_MS : 0
     const isRight =
-      span === undefined
-        ? atMs === undefined || !isRequired
-        : atMs !== undefined && span.earliestMs <= atMs && atMs <= span.latestMs + slackMs
-    if (!isRight)
-      this.#broken(
-        `revision ${revision} from ${atMs ?? 'before the upgrade'} is dated ${JSON.stringify(span)}`,
-      )
+      span === undefined ? !isRequired : span.earliestMs <= atMs && atMs <= span.latestMs + slackMs
+    if (!isRight) this.#broken(`revision ${revision} from ${atMs} is dated ${JSON.stringify(span)}`)
   }
 }

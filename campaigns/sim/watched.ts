@@ -16,7 +16,6 @@ import type { Message } from '../../src/raft/messages.ts'
 import type { IndexedConfiguration } from '../../src/raft/configuration.ts'
 import type { LogEntry, LogIndex, LogPosition, NodeId } from '../../src/raft/types.ts'
 import type {
-  Peer,
   SnapshotSource,
   SnapshotTransfer,
   Refusal,
@@ -177,8 +176,8 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.responseBytes * this.#indexScale
   }
 
-  idleSessions(bytes: number, canClose: (user: string) => boolean) {
-    return this.#machine.idleSessions(bytes / this.#indexScale, canClose)
+  idleSessions(bytes: number) {
+    return this.#machine.idleSessions(bytes / this.#indexScale)
   }
 
   weightOf(operation: Operation): number {
@@ -275,49 +274,22 @@ export class WatchedMachine implements StateMachine {
   }
 }
 
-export interface TransportWatcher {
-  sent(message: Message): void
-  received(message: Message): void
-  /** The features that this node's release supports. It ignores any others that a peer announces. */
-  readonly features: readonly string[]
-}
-
-/** Wraps a transport and reports every message to a watcher. */
+/** Wraps a transport and reports every message that it sends. */
 export class WatchedTransport implements Transport {
   readonly #transport: Transport
-  readonly #watcher: TransportWatcher
+  readonly #sent: (message: Message) => void
 
-  constructor(transport: Transport, watcher: TransportWatcher) {
+  constructor(transport: Transport, sent: (message: Message) => void) {
     this.#transport = transport
-    this.#watcher = watcher
+    this.#sent = sent
   }
 
   start(handler: TransportHandler): Promise<void> {
-    const watcher = this.#watcher
-    const withSupportedFeatures = (peer: Peer): Peer => ({
-      ...peer,
-      features: peer.features.filter((feature) => watcher.features.includes(feature)),
-    })
-    return this.#transport.start({
-      snapshots: handler.snapshots,
-      greeting: () => handler.greeting(),
-      admit: (peer) => handler.admit(withSupportedFeatures(peer)),
-      screen: (peer) => handler.screen(peer),
-      foreign: (node) => handler.foreign(node),
-      onVerdict: (by, verdict) => handler.onVerdict(by, verdict),
-      receive(messages, from, logBatch) {
-        for (const message of messages) watcher.received(message)
-        return handler.receive(messages, from, logBatch)
-      },
-      alive: (id) => handler.alive(id),
-      logBatch: () => handler.logBatch(),
-      connected: (peer) => handler.connected(withSupportedFeatures(peer)),
-      disconnected: (id, reason, refused) => handler.disconnected(id, reason, refused),
-    })
+    return this.#transport.start(handler)
   }
 
   send(messages: readonly Message[]): void {
-    for (const message of messages) this.#watcher.sent(message)
+    for (const message of messages) this.#sent(message)
     this.#transport.send(messages)
   }
 

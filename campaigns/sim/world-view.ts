@@ -20,7 +20,7 @@ export interface WorldView extends Stage, FaultTarget, Omit<NodeHost, 'checked' 
   readonly leader: NodeId | undefined
   readonly leaderNode: SimulatedNode | undefined
   readonly rateLimitedUntil: number
-  changeRights(change: AccessChange): void
+  changeAccessControl(change: AccessChange): void
   writeAsRoot(operation: Operation): Promise<CommandResult | undefined>
   nextWrittenKey(): Promise<string>
   countRequest(what: string): void

@@ -159,7 +159,7 @@ export class World extends Stage implements WorldView {
   }
 
   /** Proposes a change to users or limits at the leader, as root. It may fail. */
-  changeRights(change: AccessChange): void {
+  changeAccessControl(change: AccessChange): void {
     void this.writeAsRoot({ type: 'rights', ...change })
   }
 
@@ -214,10 +214,8 @@ export class World extends Stage implements WorldView {
       this.countRequest(`writes forwarded by ${responder.stream === 'node' ? 'stream' : 'call'}`)
     if (method.kind !== 'read') return
     const { role, configuration } = this.invariants.shadows.get(node.id)!
-    if (leader !== undefined) {
-      const isUpgrading = node.isOld || this.node(leader.id).isOld
-      this.countRequest(`reads forwarded ${isUpgrading ? 'in an upgrade' : 'for lack of an index'}`)
-    } else if (confirmedAt > 0) {
+    if (leader !== undefined) this.countRequest('reads forwarded for lack of an index')
+    else if (confirmedAt > 0) {
       const others = configuration.voters.includes(node.id) ? 'followers' : 'learners'
       this.countRequest(`reads at ${role === 'leader' ? 'leaders' : others}`)
     }

@@ -79,6 +79,27 @@ const restart: Fault = {
   },
 }
 
+/** Restarts one node after another, as an upgrade or a rollback does, but without waiting until each is back. */
+export const ROLLING_RESTART: Fault = {
+  name: 'rolling-restart',
+  weight: 1,
+  minNodes: 1,
+  durationMs: 15_000,
+  apply(world, rng): Undo {
+    let isOver = false
+    let at = 0
+    for (const node of rng.shuffled(world.nodes)) {
+      world.events.after(at, () => {
+        if (isOver) return
+        if (rng.chance(0.5)) node.stop()
+        else if (node.crash(false)) node.start()
+      })
+      at += rng.between(500, 3000)
+    }
+    return () => void (isOver = true)
+  },
+}
+
 /** Transfers leadership, up to several times in a row. */
 const transfer: Fault = {
   name: 'transfer',

@@ -24,8 +24,6 @@ export interface ClusterSetup {
   readonly name?: string
   /** Default: all machines of the site. */
   readonly ids?: readonly NodeId[]
-  /** If true, some nodes may start on the plan's old release. */
-  readonly mayBeOld?: boolean
   /** Called with the state that the first node loads, before it is recorded. */
   readonly onLoad?: (machine: StateMachine) => void
   /** Set if another simulation runs the nodes, and passes on what they apply. */
@@ -74,7 +72,7 @@ export class Cluster implements ClusterView, FaultTarget, NodeHost {
 
   constructor(
     world: ClusterHost,
-    { site, name = site, ids = world.idsAt(site), mayBeOld, onLoad, host, setup }: ClusterSetup,
+    { site, name = site, ids = world.idsAt(site), onLoad, host, setup }: ClusterSetup,
   ) {
     this.world = world
     this.events = world.events
@@ -86,10 +84,7 @@ export class Cluster implements ClusterView, FaultTarget, NodeHost {
     this.ids = ids
     this.#onLoad = onLoad
     const rng = Rng.of(world.plan.seed, this.label)
-    const { oldUntilMs } = world.plan
-    const old = ids.filter((_, i) => mayBeOld && this.events.now < oldUntilMs && (i === 0 || rng.chance(0.5)))
-    const upgrades = new Map(old.map((id) => [id, oldUntilMs + rng.between(0, 3000)]))
-    this.plan = { ...world.plan, seed: rng.below(2 ** 32), upgrades }
+    this.plan = { ...world.plan, seed: rng.below(2 ** 32) }
     this.times = host?.times ?? new TimeModel(this.plan, world, this.label)
     this.nodes = ids.map((id) => new RecoveryNode(this, id, host, setup))
   }
@@ -99,7 +94,6 @@ export class Cluster implements ClusterView, FaultTarget, NodeHost {
     this.world.clusterAt(this.site)?.destroy()
     this.isRunning = true
     for (const node of this.nodes) node.start()
-    for (const [id, at] of this.plan.upgrades) this.events.schedule(at, () => this.node(id).upgrade())
     return this
   }
 

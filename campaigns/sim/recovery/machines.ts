@@ -12,8 +12,6 @@ import type { Cluster } from './cluster.ts'
 import { runOnLeader } from './commands.ts'
 import type { RecoveryNode } from './node.ts'
 import type { RecoveryWorld } from './world.ts'
-import { startsBelow } from '../settings.ts'
-import { Level } from '../../../src/kv/feature-level.ts'
 
 const POLL_MS = 300
 
@@ -44,8 +42,7 @@ export class Machines {
 
   /** Sometimes lets one node found a cluster that has not started yet, and the others join it. */
   mayGrow(cluster: Cluster): Cluster {
-    const isPossible = cluster.ids.length > 1 && !startsBelow(cluster.plan, Level.Identity)
-    if (!isPossible || this.#world.isEtcd(cluster.site) || !this.#chance(0.6)) return cluster
+    if (cluster.ids.length === 1 || this.#world.isEtcd(cluster.site) || !this.#chance(0.6)) return cluster
     this.#record('grow from one node', cluster)
     for (const node of cluster.nodes) node.configure({ peers: new Map([[node.id, peerAddress(node.id)]]) })
     this.#addOthers(cluster, this.#rng.pick(cluster.ids))
@@ -108,9 +105,7 @@ export class Machines {
   isComplete(cluster: Cluster): boolean {
     const { ids, nodes } = cluster
     const isInPlace = (node: RecoveryNode): boolean =>
-      node.oldestRelease.level >= Level.Identity &&
-      isVoter(node) &&
-      this.#memberOf(cluster, node.id)?.voter === true
+      isVoter(node) && this.#memberOf(cluster, node.id)?.voter === true
     return (
       this.#world.plan.changesMachines &&
       ids.length >= 3 &&

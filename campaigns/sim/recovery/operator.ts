@@ -1,5 +1,6 @@
 import { openRestorePoint } from '../../../src/backup/archive/reader/rebuild.ts'
 import { ROOT } from '../../../src/kv/access/access-control.ts'
+import { OLDEST_LEVEL } from '../../../src/kv/feature-level.ts'
 import type { StateMachine } from '../../../src/kv/types.ts'
 import { encodeBackup } from '../../../src/backup/content.ts'
 import { type RestoreOptions, restoreBackup } from '../../../src/backup/restore.ts'
@@ -200,6 +201,8 @@ export class Operator {
     const cluster = this.#rng.pick(this.#world.running)
     if (this.#world.isEtcd(cluster.site)) return
     await runOnLeader(this.process, cluster, async ({ replica, author, process }) => {
+      // A new cluster has nothing to back up yet, and a restore from its level would not take revisions from the clock.
+      if (replica.machine.featureLevel < OLDEST_LEVEL) return
       const snapshot = await replica.snapshot(0)
       async function* chunks(): AsyncGenerator<Uint8Array> {
         for await (const { bytes } of snapshot.chunks()) yield bytes
@@ -236,7 +239,6 @@ export class Operator {
     const { revision, mustBeLast } = origin
     const name = `${origin.cluster.name}-r`
     const onLoad = (machine: StateMachine): void => {
-      this.#world.lineages.restored(cluster, machine.featureLevel)
       this.#checkPassword(cluster, machine, rootPassword)
       this.#inheritTimes(cluster, origin.cluster, machine, revision)
       const mismatch = origin.cluster.history.mismatch(stateOf(machine), revision, mustBeLast)
@@ -354,7 +356,7 @@ export class Operator {
 
   #recreate(): void {
     const { site, name } = this.#world.primary
-    const cluster = new Cluster(this.#world, { site, name, mayBeOld: true })
+    const cluster = new Cluster(this.#world, { site, name })
     this.#record('wipe and found again', cluster)
     this.#rollBackTo(cluster)
   }
@@ -394,7 +396,7 @@ export class Operator {
   }
 
   #found(site: string): Cluster {
-    return this.#start(this.#machines.mayGrow(new Cluster(this.#world, { site, mayBeOld: true })))
+    return this.#start(this.#machines.mayGrow(new Cluster(this.#world, { site })))
   }
 
   #start(cluster: Cluster): Cluster {

@@ -2,11 +2,11 @@ import { KV_LIMITS } from '../../../src/kv/limits.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Fault, PlannedFault } from '../faults/fault.ts'
 import { MACHINE_FAULTS } from '../faults/index.ts'
-import { faultsOf, oldReleaseOf, planOf, type PlanOptions, timeoutsOf } from '../plan.ts'
+import { ROLLING_RESTART } from '../faults/node.ts'
+import { faultsOf, numbered, occasionally, planOf, type PlanOptions, timeoutsOf } from '../plan.ts'
 import type { Cluster } from './cluster.ts'
 import { SITES, type RecoverySettings } from './settings.ts'
 import { TARGET_FAULTS, LAGGING_SUCCESSOR } from './target-faults.ts'
-import { Level } from '../../../src/kv/feature-level.ts'
 
 const FAULTS: readonly Fault<Cluster>[] = Object.freeze([...MACHINE_FAULTS, ...TARGET_FAULTS])
 
@@ -14,7 +14,7 @@ const FAULTS: readonly Fault<Cluster>[] = Object.freeze([...MACHINE_FAULTS, ...T
 export const DEFAULT_RECOVERY: PlanOptions = Object.freeze({
   recovery: true,
   nodes: [1, 3],
-  faults: FAULTS.map(({ name }) => name),
+  faults: [...FAULTS, ROLLING_RESTART].map(({ name }) => name),
 })
 
 /** What the seed determines before a recovery run starts. The operator chooses its actions during the run. */
@@ -31,14 +31,16 @@ export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan
   const sizeOf = (): number => (changesMachines ? Math.max(...options.nodes) : rng.pick(options.nodes))
   const sizes = new Map(SITES.map((site) => [site, sizeOf()]))
   const nodes = Math.max(...sizes.values())
-  const faults = faultsOf([...FAULTS, LAGGING_SUCCESSOR], seed, nodes, troubleMs, options)
+  const faults = numbered([
+    ...faultsOf([...FAULTS, LAGGING_SUCCESSOR], seed, nodes, troubleMs, options),
+    ...occasionally(ROLLING_RESTART, seed, troubleMs, options),
+  ])
   return {
     ...base,
     nodes,
     sizes,
     faults: faults.filter(({ number }) => only?.includes(number) ?? true),
     ...timeoutsOf(seed, { heartbeatMs: 250, electionMs: 750 }),
-    oldRelease: oldReleaseOf(seed, options, Level.EtcdRules),
     checkpointIntervalMs: rng.pick([500, 2000, 5000]),
     cacheBytes: rng.pick([0, 4096]),
     timeoutMs: rng.pick([1000, 3000]),
@@ -54,7 +56,6 @@ export function recoveryPlanOf(seed: number, options: PlanOptions): RecoveryPlan
     lagMs: rng.pick([200, 400, 1000]),
     keepMs: rng.pick([2000, 6000, 86_400_000]),
     isEtcd: rng.chance(0.15),
-    oldUntilMs: rng.chance(0.15) || options.oldRelease !== undefined ? rng.between(3000, troubleMs) : 0,
     encrypts: seed % 5 >= 3,
     changesMachines,
   }

@@ -90,12 +90,11 @@ async function expectCatchUp(world: RecoveryWorld, { process }: Operator): Promi
   await archives.check(world.clusters)
 }
 
-function resultOf(stage: Stage, { clusters, counts, plan }: RecoveryWorld, realMs: number): RunResult {
+function resultOf(stage: Stage, { counts, plan }: RecoveryWorld, realMs: number): RunResult {
   const { breach, trace, events, faults } = stage
-  const hasOldNodes = clusters.some((cluster) => cluster.plan.upgrades.size > 0)
   return {
     ...NOT_COUNTED,
-    ...coverageOf(stage, plan, hasOldNodes),
+    ...coverageOf(stage, plan),
     seed: plan.seed,
     breach,
     traceHash: trace.hash,

@@ -17,8 +17,6 @@ export interface RecoverySettings extends Settings {
   readonly keepMs: number
   /** If true, the first site stands in for etcd: it cannot prove its identity, and can be rewound. */
   readonly isEtcd: boolean
-  /** Clusters created before this time include nodes on the old release. */
-  readonly oldUntilMs: number
   /** If true, the operator turns encryption on and off and rotates keys, and the target damages some objects. */
   readonly encrypts: boolean
   /** If true, clusters also grow, lose disks and are partly restored. */

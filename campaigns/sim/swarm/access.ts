@@ -1,5 +1,4 @@
 import { type AccessControl, ROOT } from '../../../src/kv/access/access-control.ts'
-import { Level } from '../../../src/kv/feature-level.ts'
 import type { ApplyResult, StateMachine } from '../../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../../src/raft/types.ts'
 import type { Permission, AccessChange } from '../../../src/wire/access/access-control.ts'
@@ -122,7 +121,7 @@ export class SimulatedAccess {
       this.#world.broken('permissions', `entry ${index} changed a key that its user may not write`)
   }
 
-  #missingForTokens({ accessControl, featureLevel }: StateMachine): Change[] {
+  #missingForTokens({ accessControl }: StateMachine): Change[] {
     const user = accessControl.user(BEARER)
     if (user === undefined)
       return [
@@ -133,7 +132,6 @@ export class SimulatedAccess {
         },
       ]
     if (user.roles.length === 0) return [{ action: 'grantRole', user: BEARER, role: APP }]
-    if (featureLevel < Level.Issuers) return []
     const issuer = stored(accessControl, ROTATING_ISSUER)
     if (issuer === undefined) return [{ action: 'setIssuer', issuer: ROTATING_ISSUER }]
     return issuer.bindings.length > 0

@@ -3,6 +3,7 @@ import { AMPLE_SPACE } from '../engine/disk.ts'
 import { Rng } from '../engine/rng.ts'
 import type { Fault, PlannedFault } from '../faults/fault.ts'
 import { MACHINE_FAULTS } from '../faults/index.ts'
+import { ROLLING_RESTART } from '../faults/node.ts'
 import type { PlanOptions } from '../plan.ts'
 import { TARGET_FAULTS } from '../recovery/target-faults.ts'
 import type { World } from '../world.ts'
@@ -41,19 +42,6 @@ const atStandby: Fault<World> = {
   },
 }
 
-/** Some or all nodes try the new release with --max-feature-level, and go back unless their upgrade is finished. */
-const heldUpgrade: Fault<World> = {
-  name: 'held-upgrade',
-  weight: 1,
-  minNodes: 1,
-  durationMs: 4000,
-  apply(world, rng) {
-    const share = rng.pick([0.5, 1])
-    const rollbacks = world.nodes.filter(() => rng.chance(share)).map((node) => node.upgradeHeld())
-    return () => rollbacks.forEach((rollBack) => rollBack?.())
-  },
-}
-
 const slowNode: Fault<World> = {
   name: 'slow-node',
   weight: 1,
@@ -79,7 +67,7 @@ const BY_FEATURE: readonly (readonly [Feature, readonly Fault<World>[], counts: 
   ['standby', [atStandby], [0, 2, 5]],
   ['archive', atTarget, [0, 0, 1, 3]],
   ['sessionless-writes', INTERRUPTED_WRITES, [3, 6, 10]],
-  ['mixed-releases', [heldUpgrade], [0, 1, 2]],
+  ['rolling-restarts', [ROLLING_RESTART], [1, 1, 2]],
 ]
 
 export const SWARM_FAULTS: readonly string[] = BY_FEATURE.flatMap(([, faults]) =>

@@ -10,7 +10,7 @@ export const FEATURES = Object.freeze([
   'leases',
   'low-disk',
   'low-memory',
-  'mixed-releases',
+  'rolling-restarts',
   'priorities',
   'quotas',
   'rate-limits',

@@ -40,8 +40,6 @@ const GUARDS: readonly Guard[] = [
   { name: 'quota', pattern: /^QUOTA_EXCEEDED/, conditions: ['quota'] },
   { name: 'rate limit', pattern: /^RATE_LIMITED/, conditions: ['rate limit'] },
   { name: 'history not archived', pattern: /^NOT_ARCHIVED/, conditions: ['archive'] },
-  { name: 'feature level', pattern: /requires all nodes to be connected/, conditions: [] },
-  { name: 'held feature level', pattern: /^FEATURE_LEVEL_HELD/, conditions: [] },
   { name: 'permission', pattern: /^PERMISSION_DENIED/, conditions: [] },
 ]
 

@@ -7,7 +7,7 @@ import { clientAddress } from '../engine/addresses.ts'
 import { CLIENT_STALL_TIMEOUT_MS } from '../engine/network.ts'
 import { callOver } from '../engine/unary.ts'
 import { Contender } from '../locks/contender.ts'
-import { mayLackWriteTags, type SimulatedNode } from '../node.ts'
+import type { SimulatedNode } from '../node.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 
 /** Longer than any run, so that no expiry hides a key that was left behind. */
@@ -116,9 +116,7 @@ export class ImpatientCaller extends Contender {
     const { world } = this
     const { replica } = node
     const machine = replica?.machine
-    const lacksTags = mayLackWriteTags(world.nodes)
     return () =>
-      world.excuse('the leader may lack tags of writes', lacksTags) ||
       world.excuse(
         'the node stopped before the cleanup',
         !replica || node.replica !== replica || replica.machine !== machine,

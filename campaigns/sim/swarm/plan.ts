@@ -1,5 +1,4 @@
 import { resolveConfig } from '../../../src/config/config.ts'
-import { Level } from '../../../src/kv/feature-level.ts'
 import type { RetentionPolicy } from '../../../src/kv/history/retention.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { MIB } from '../../../src/common/units.ts'
@@ -8,7 +7,7 @@ import {
   ALL_FAULTS,
   busyShareOf,
   DEFAULT_SELF_REPAIR,
-  oldReleaseOf,
+  numbered,
   type Plan,
   planOf,
   type PlanOptions,
@@ -25,18 +24,11 @@ export const DEFAULT_SWARM: PlanOptions = Object.freeze({
   faults: [...new Set([...ALL_FAULTS, ...DEFAULT_SELF_REPAIR.faults, ...SWARM_FAULTS])],
 })
 
-/** These features do not run beside the first release. */
-const NEED_ETCD_RULES: readonly Feature[] = ['read-replicas', 'self-repair', 'standby']
-
 /** Derives the plan from a seed, which also draws the features unless the options list them. */
 export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
   const rng = Rng.of(seed, 'swarm')
   const features = new Set(options.features ?? drawFeatures(Rng.of(seed, 'features')))
   const has = (feature: Feature): boolean => features.has(feature)
-  const mustKeep = options.features !== undefined && NEED_ETCD_RULES.some(has)
-  const oldRelease = oldReleaseOf(seed, options, mustKeep ? Level.EtcdRules : Level.First)
-  if (has('mixed-releases') && oldRelease.level < Level.EtcdRules)
-    for (const feature of NEED_ETCD_RULES) features.delete(feature)
   const replicated = options.nodes.filter((size) => size >= 3)
   const selfRepair = has('self-repair') && replicated.length > 0
   if (!selfRepair) features.delete('self-repair')
@@ -58,7 +50,6 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
   const standbyNodes = has('standby') ? rng.pick([1, 1, 3]) : 0
   const hasLeases = base.leaseHolders + base.lockTakers > 0
   const faults = [...base.faults, ...featureFaultsOf(seed, features, troubleMs, options)]
-  const old = has('mixed-releases') ? rng.shuffled(voters).filter((_, i) => i === 0 || rng.chance(0.6)) : []
   const heartbeatMs = rng.pick([100, 250, 250, 250])
   return {
     ...base,
@@ -74,11 +65,7 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
     minResponses: 60,
     history: has('history-limits') ? historyOf(rng) : defaultHistory(),
     priorities: new Map(has('priorities') ? voters.map((id) => [id, rng.below(3)]) : []),
-    upgrades: new Map(old.map((id) => [id, rng.between(0, troubleMs)])),
-    oldRelease,
-    faults: faults
-      .map((fault, number) => ({ ...fault, number }))
-      .filter(({ number }) => only?.includes(number) ?? true),
+    faults: numbered(faults).filter(({ number }) => only?.includes(number) ?? true),
     selfRepair: base.selfRepair && {
       ...base.selfRepair,
       isReckless: base.selfRepair.isReckless && rng.chance(0.2),
@@ -90,9 +77,7 @@ export function swarmPlanOf(seed: number, options: PlanOptions): Plan {
       standbyNodes,
       taskRunners: has('jobs') ? ['t2', 't3'] : [],
       serviceCaller: has('jobs') ? 't4' : undefined,
-      // They have their tokens from the start, so every release of the run must accept them.
-      hasIssuer:
-        (old.length === 0 || oldRelease.level >= Level.Issuers) && Rng.of(seed, 'issuer').chance(0.5),
+      hasIssuer: Rng.of(seed, 'issuer').chance(0.5),
       // Tokens and the archive's retention require clocks that are in sync.
       hasSkew: !has('access-control') && !has('archive') && Rng.of(seed, 'skew').chance(0.8),
       memory: has('low-memory') ? memoryOf(rng, voters, readReplica, standbyNodes) : new Map(),

@@ -1,5 +1,4 @@
 import type { ApplyResult, Command, Operation, StateMachine } from '../../../src/kv/types.ts'
-import { Level } from '../../../src/kv/feature-level.ts'
 import { EntryKind, type LogEntry, type LogIndex } from '../../../src/raft/types.ts'
 import { toAccessChange } from '../../../src/wire/access/access-control.ts'
 import { decodeCommand } from '../../../src/wire/log/command.ts'
@@ -43,7 +42,6 @@ export class SimulatedQuotas {
   /** The refused commands, by session and sequence number. */
   readonly #refused = new Set<string>()
   #effects: Effect[] = []
-  #featureLevel = 0
 
   constructor(world: WorldView) {
     this.#world = world
@@ -89,10 +87,7 @@ export class SimulatedQuotas {
 
   /** Call whenever any node has applied an entry, after the ledger has seen it. */
   applied(entry: LogEntry, result: ApplyResult, machine: StateMachine): void {
-    if (entry.index === this.#expected.length) {
-      this.#featureLevel = machine.featureLevel
-      this.#advance(entry, result)
-    }
+    if (entry.index === this.#expected.length) this.#advance(entry, result)
     const found = machine.quotas.map(({ quota, ...usage }) => describe(quota, usage)).join()
     const expected = this.#expected[entry.index]
     if (found !== expected)
@@ -187,7 +182,7 @@ export class SimulatedQuotas {
     const details = { bytes: 0, keys: 0 }
     for (const [key, value] of new Map([...this.#values, ...effects])) {
       if (value === undefined || !key.startsWith(prefix)) continue
-      const part = this.#featureLevel >= Level.Reserves && /.\.balsa-job$/.test(key) ? details : usage
+      const part = /.\.balsa-job$/.test(key) ? details : usage
       part.bytes += key.length + value.length
       part.keys++
     }

@@ -1,5 +1,4 @@
 import { ROOT } from '../../../src/kv/access/access-control.ts'
-import { Level } from '../../../src/kv/feature-level.ts'
 import type { ApplyResult, CommandResult, Operation } from '../../../src/kv/types.ts'
 import { EntryKind, type LogEntry } from '../../../src/raft/types.ts'
 import { decodeCommand } from '../../../src/wire/log/command.ts'
@@ -31,7 +30,7 @@ export class SequenceReuse {
   readonly #world: WorldView
   readonly #sessions = new Set<number>()
   /** The first applied operation, by session and sequence number. */
-  readonly #first = new Map<string, { readonly text: string; readonly featureLevel: number }>()
+  readonly #first = new Map<string, string>()
   #session = 0
   #firstUnacked = 1
   #lastIndex = 0
@@ -47,7 +46,7 @@ export class SequenceReuse {
       events.schedule(at, () => this.#write(rng))
   }
 
-  applied(entry: LogEntry, result: ApplyResult, featureLevel: number): void {
+  applied(entry: LogEntry, result: ApplyResult): void {
     if (entry.index <= this.#lastIndex || entry.kind !== EntryKind.Command) return
     this.#lastIndex = entry.index
     const isRefused = 'code' in result
@@ -64,13 +63,9 @@ export class SequenceReuse {
     if (first !== undefined) world.checked('reused sequence numbers')
     if (isRefused) {
       world.countRequest('reused sequence numbers refused')
-      if (first?.text === text) world.broken('no false failure', `a retry of ${name} was refused as reused`)
-    } else if (first === undefined) this.#first.set(name, { text, featureLevel })
-    else if (
-      first.text !== text &&
-      !world.excuse('a write has no checksum', first.featureLevel < Level.WriteChecksums)
-    )
-      world.broken('acknowledged writes', `${name} got the response to another write`)
+      if (first === text) world.broken('no false failure', `a retry of ${name} was refused as reused`)
+    } else if (first === undefined) this.#first.set(name, text)
+    else if (first !== text) world.broken('acknowledged writes', `${name} got the response to another write`)
   }
 
   #write(rng: Rng): void {

@@ -12,11 +12,10 @@ import { CLIENT_STALL_TIMEOUT_MS } from '../engine/network.ts'
 import { Process } from '../engine/process.ts'
 import { Rng } from '../engine/rng.ts'
 import { callOver } from '../engine/unary.ts'
-import { mayLackWriteTags, type SimulatedNode } from '../node.ts'
+import type { SimulatedNode } from '../node.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import { etcdLeaseGrant, forBalsa, forEtcd, kvWrite, type Translation } from '../workload/unary-apis.ts'
 import type { WorldView } from '../world-view.ts'
-import { Level } from '../../../src/kv/feature-level.ts'
 import type { Excuse } from '../checks.ts'
 
 const KEY = `${UNTRACKED_PREFIX}once`
@@ -187,12 +186,6 @@ export class SessionlessWrites {
     const { replica } = node
     if (replica === undefined || replica.servingGuard.refusal !== undefined)
       return () => 'the node cannot serve'
-    if (mayLackWriteTags(this.#world.nodes)) return () => 'a release without tags of writes'
-    // A follower may apply the new level before its leader does.
-    const levels = [replica, this.#world.leaderNode?.replica ?? replica].map(
-      ({ machine }) => machine.featureLevel,
-    )
-    if (Math.min(...levels) < Level.Counters) return () => 'a write needs a higher level'
     const { machine, scheduler } = replica
     const deadline = scheduler.clock.now() + waitMs
     const wasStale = replica.isStale

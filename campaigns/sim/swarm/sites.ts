@@ -57,14 +57,12 @@ export class SwarmSites {
       lagMs: Math.max(rng.pick([200, 1000, 5000]), overflowsHistory(plan) ? 5000 : 0),
       keepMs: rng.pick([6000, 86_400_000]),
       isEtcd: false,
-      oldUntilMs: plan.upgrades.size > 0 ? rng.between(0, plan.troubleMs) : 0,
       encrypts: false,
       changesMachines: false,
     })
     this.primary = this.recovery.primary = new Cluster(this.recovery, { site: SITE, host: world, setup })
     this.primary.isRunning = true
-    this.standby =
-      standbyNodes > 0 ? new Cluster(this.recovery, { site: STANDBY_SITE, mayBeOld: true }) : undefined
+    this.standby = standbyNodes > 0 ? new Cluster(this.recovery, { site: STANDBY_SITE }) : undefined
   }
 
   start(): void {

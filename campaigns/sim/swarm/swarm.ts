@@ -79,7 +79,7 @@ export class Swarm {
     this.quotas?.applied(entry, result, machine)
     this.access?.applied(entry, result, machine)
     this.sessionless?.applied(entry, result)
-    this.#sequenceReuse.applied(entry, result, machine.featureLevel)
+    this.#sequenceReuse.applied(entry, result)
     this.tokens?.model.applied(entry.index, machine)
     this.sites?.primary.applied(entry, result, machine, hash)
   }

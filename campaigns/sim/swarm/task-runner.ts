@@ -101,7 +101,6 @@ export class TaskRunner extends Contender {
     if (roll < 27) return this.#lead()
     const job = this.#board.pickJob(this.rng)
     if (roll >= 80 && job.isDoneSince(this.world.ledger.revision)) return this.#skipJob(job)
-    if (roll < 37) return this.#runOldJob(job).catch(ignoreBalsaError)
     // An application that gets an error tries again, which is when finished work would be repeated.
     return (await this.#runJob(job)) || this.#runJob(job)
   }
@@ -172,18 +171,6 @@ export class TaskRunner extends Contender {
     this.count('skips counted')
     if (requests.writes > 0)
       this.world.broken('jobs', `${job.id}: skipping it took ${requests.writes} write(s)`)
-  }
-
-  /** Follows the protocol of release 0.3.0, with a task that ignores its signal. */
-  async #runOldJob(job: WatchedJob): Promise<void> {
-    const { client, name, process, rng } = this
-    await using lock = await client.lock(job.id, { ttlMs: 1500 })
-    const { key, token, signal } = lock
-    job.lock.granted({ holder: name, process, key, token, signal })
-    if ((await client.get(job.recordKey, { signal })) !== undefined) return
-    await process.sleep(rng.exponential(WORK_MS))
-    job.finished(token, DAY_MS, true)
-    await client.put(job.recordKey, `${token}`, { ttlMs: DAY_MS })
   }
 
   /** Campaigns until a term has lasted as long as its task. Resolves to false if the call fails first. */

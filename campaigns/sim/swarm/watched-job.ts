@@ -11,8 +11,6 @@ export const FOREIGN_VALUE = 'false'
 /** A run that did all the work of its job. */
 interface FinishedRun {
   readonly rememberMs: number
-  /** Release 0.3.0 writes its record over any value. */
-  readonly isOld: boolean
   readonly at: number
 }
 
@@ -70,8 +68,8 @@ export class WatchedJob {
       this.#broken(`it started with token ${token}, despite the value ${value} from revision ${revision}`)
   }
 
-  finished(token: number, rememberMs: number, isOld = false): void {
-    this.#finished.set(`${token}`, { rememberMs, isOld, at: this.#world.events.now })
+  finished(token: number, rememberMs: number): void {
+    this.#finished.set(`${token}`, { rememberMs, at: this.#world.events.now })
   }
 
   changed(change: LedgerChange): void {
@@ -87,13 +85,12 @@ export class WatchedJob {
     const run = this.#finished.get(token)
     if (run === undefined)
       return this.#broken(`it is recorded with token ${token}, whose task did not finish`)
-    if (replaced !== undefined && !this.#world.excuse('a library of 0.3.0 overwrites a record', run.isOld))
-      this.#broken(`its record overwrote the value ${replaced}`)
+    if (replaced !== undefined) this.#broken(`its record overwrote the value ${replaced}`)
     const ttlMs = this.#world.ledger.leased.ttlOf(this.recordKey)
     if (ttlMs < run.rememberMs || (ttlMs === Infinity && run.rememberMs < Infinity))
       this.#broken(`it is remembered for ${ttlMs} ms instead of ${run.rememberMs}`)
     this.#doneUntil = Infinity
-    this.#world.countTurn(`jobs recorded${run.isOld ? ' by 0.3.0' : ttlMs === Infinity ? ' forever' : ''}`)
+    this.#world.countTurn(`jobs recorded${ttlMs === Infinity ? ' forever' : ''}`)
   }
 
   #forgotten(value: string, revision: number): void {

@@ -126,7 +126,7 @@ export class TokenCalls {
     const [world, model] = [this.#world, this.#model]
     const { issuerKey, kind, revocations } = token
     const call = `a watch at ${node} with ${this.#describe(token)}`
-    const mayBeUnknown = kind === 'old' || (kind === 'external' && model.wasIssuerLate)
+    const mayBeUnknown = kind === 'external' && model.wasIssuerLate
     if (
       error?.code === 'UNAUTHENTICATED' &&
       model.isGood(token) &&

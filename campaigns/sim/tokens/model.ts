@@ -1,5 +1,5 @@
 import type { StateMachine } from '../../../src/kv/types.ts'
-import { isOldKind, matchesPassword, parseToken } from '../../../src/wire/access/token.ts'
+import { matchesPassword, parseToken } from '../../../src/wire/access/token.ts'
 import type { Rng } from '../engine/rng.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import type { WorldView } from '../world-view.ts'
@@ -12,7 +12,7 @@ export const BEARER = 'bearer'
 export const SECRET = `${UNTRACKED_PREFIX}secret`
 
 export interface Token {
-  readonly kind: 'signed' | 'old' | 'external'
+  readonly kind: 'signed' | 'external'
   readonly text: string
   /** The changes that would end it, including its watches. */
   readonly revocations: readonly Revocation[]
@@ -22,9 +22,9 @@ export interface Token {
 }
 
 export interface Revocation {
-  readonly action: 'revokeToken' | 'withdrawTokenKey' | 'refuseOldTokens'
+  readonly action: 'revokeToken' | 'withdrawTokenKey'
   /** The token or the id of the key. */
-  readonly token: string | undefined
+  readonly token: string
   isRequested: boolean
   /** The latest revision when it was acknowledged. Infinity until then. */
   revision: number
@@ -48,7 +48,7 @@ export class TokenModel {
   wasIssuerLate = false
   readonly #world: WorldView
   readonly #issuer: SimulatedIssuer
-  readonly #revocations = new Map<string | undefined, Revocation>()
+  readonly #revocations = new Map<string, Revocation>()
   #lastIndex = 0
 
   constructor(world: WorldView, issuer: SimulatedIssuer) {
@@ -72,13 +72,12 @@ export class TokenModel {
   /** Records a token that a node has issued. */
   addOwn(text: string): Token {
     const parsed = parseToken(text)!
-    const isOld = isOldKind(parsed)
     return this.#add({
-      kind: isOld ? 'old' : 'signed',
+      kind: 'signed',
       text,
       revocations: [
         this.#revocation('revokeToken', text),
-        isOld ? this.#revocation('refuseOldTokens') : this.#revocation('withdrawTokenKey', parsed.keys[0]),
+        this.#revocation('withdrawTokenKey', parsed.keys[0]!),
       ],
       password: this.passwords.findLastIndex((hash) => matchesPassword(parsed, hash)),
     })
@@ -91,10 +90,8 @@ export class TokenModel {
   }
 
   /** True if no node can have a reason to refuse it. */
-  isGood({ issuerKey, kind, password, revocations }: Token): boolean {
+  isGood({ issuerKey, password, revocations }: Token): boolean {
     if (issuerKey !== undefined) return !this.#issuer.withdrawn.has(issuerKey)
-    // A follower may apply a new password before the leader does, which the old kind cannot show.
-    if (kind === 'old' && password !== this.replacedPasswords) return false
     return password === this.passwords.length - 1 && !revocations.some(({ isRequested }) => isRequested)
   }
 
@@ -109,7 +106,7 @@ export class TokenModel {
     return token
   }
 
-  #revocation(action: Revocation['action'], token?: string): Revocation {
+  #revocation(action: Revocation['action'], token: string): Revocation {
     if (!this.#revocations.has(token))
       this.#revocations.set(token, { action, token, isRequested: false, revision: Infinity })
     return this.#revocations.get(token)!

@@ -1,4 +1,3 @@
-import { Level } from '../../../src/kv/feature-level.ts'
 import type { NodeId } from '../../../src/raft/types.ts'
 import { status } from '../../../src/rpc/status.ts'
 import { ISSUER_KEYS_FILE } from '../../../src/storage/issuer-keys-file.ts'
@@ -132,8 +131,7 @@ export class SimulatedTokens {
     const [world, rng] = [this.#world, this.#rng]
     if (rng.chance(0.3)) return this.#changePassword()
     const tokens = this.model.tokens.filter((each) => originOf(each) === 'own').slice(-RECENT)
-    if (tokens.length === 0 || (world.leaderNode?.replica?.machine.featureLevel ?? 0) < Level.SignedTokens)
-      return
+    if (tokens.length === 0) return
     const token = rng.pick(tokens)
     const successor = this.#delayFollower()
     await this.#revoke(rng.pick(token.revocations))
@@ -175,34 +173,22 @@ export class SimulatedTokens {
 
   async #revoke(revocation: Revocation): Promise<void> {
     const { action, token } = revocation
-    const { model } = this
     revocation.isRequested = true
     await this.#until(`${action} is acknowledged`, async () => {
       const code = await this.#calls.change(this.#anyNode(), { action, token })
-      if (code === status.OK) {
-        this.#world.trace.note(BEARER, () => `${action} ${token ?? ''} is acknowledged`)
-        revocation.revision = Math.min(revocation.revision, this.#world.ledger.revision)
-        return true
-      }
-      // A token of the old kind cannot be recognized once the password has changed.
-      const target = model.tokens.find(({ text }) => text === token)
-      return target?.kind === 'old' && target.password !== model.passwords.length - 1
+      if (code !== status.OK) return false
+      this.#world.trace.note(BEARER, () => `${action} ${token} is acknowledged`)
+      revocation.revision = Math.min(revocation.revision, this.#world.ledger.revision)
+      return true
     })
   }
 
   // ---- after the faults ----
 
   async #probeOwnTokens(): Promise<void> {
-    const { model } = this
-    const old = model.tokens.findLast(({ kind }) => kind === 'old')
-    if (old !== undefined && model.isGood(old)) await this.#expectEverywhere(old, status.OK)
     await Promise.all(
       this.#world.ids.map(async (id) => this.#expectEverywhere(await this.#issueAt(id), status.OK)),
     )
-    if (old !== undefined) {
-      await this.#revoke(old.revocations.find(({ action }) => action === 'refuseOldTokens')!)
-      await this.#expectEverywhere(old, status.UNAUTHENTICATED)
-    }
     this.#distribute(await this.#issueAt(this.#anyNode()))
     await this.#probeRenewal('own', async ({ revocations }) => {
       await this.#issueAt(this.#anyNode())
@@ -268,7 +254,7 @@ export class SimulatedTokens {
     let token: Token | undefined
     await this.#until(`${node} issues a good token`, async () => {
       token = await this.#calls.issue(node)
-      return token?.kind === 'signed' && this.model.isGood(token)
+      return token !== undefined && this.model.isGood(token)
     })
     return token!
   }

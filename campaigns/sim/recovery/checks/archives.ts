@@ -3,7 +3,6 @@ import { reachOf, type Span } from '../../../../src/backup/archive/catalog.ts'
 import { openRestorePoint } from '../../../../src/backup/archive/reader/rebuild.ts'
 import { type RestorePoint, Timeline } from '../../../../src/backup/archive/reader/timeline.ts'
 import { InvalidArgumentError } from '../../../../src/common/errors.ts'
-import { Level } from '../../../../src/kv/feature-level.ts'
 import { readBackup } from '../../../../src/backup/content.ts'
 import { replayChanges } from '../../../../src/backup/replay.ts'
 import { MemoryStateStore } from '../../../../src/storage/memory-stores.ts'
@@ -32,11 +31,6 @@ interface ArchiveDir {
   failures: { readonly count: number; readonly revision: number }
   /** True if a segment was damaged. Only the newest base is then certain to lead to the end. */
   isDamaged: boolean
-  /**
-   * The last revision below feature level `Identity`. Events have no numbers there, so if a crash loses some, only the
-   * base that is written afterward has them, and a restore from an older one cannot tell.
-   */
-  unnumberedUpTo: number
 }
 
 /** A restore point in an archive, and what the model expects of it. */
@@ -77,7 +71,6 @@ export class ArchiveChecks {
       gaps: new ExcusedGaps(),
       failures: { count: 0, revision: -1 },
       isDamaged: false,
-      unnumberedUpTo: -1,
     }
     if (dir.cluster !== cluster)
       cluster.broken('archives', `it uses the archive directory of ${dir.cluster.label}`)
@@ -109,11 +102,6 @@ export class ArchiveChecks {
     const { plan, target } = this.#world
     const { revision } = after.state
     if (target.failures > dir.failures.count) dir.failures = { count: target.failures, revision }
-    if (after.featureLevel < Level.Identity && revision > dir.unnumberedUpTo) {
-      dir.unnumberedUpTo = revision
-      this.#allowGap(dir, 'events are kept only in journals', { first: 0, last: revision })
-    } else if (after.archiveAndStandby.events.hasOlder && revision > before.state.revision)
-      this.#allowGap(dir, 'events are kept only in journals', { first: revision - 1, last: revision })
     const waitingEvents = after.archiveAndStandby.events.count - before.archiveAndStandby.events.trimmed
     if (waitingEvents > plan.limits.maxUnarchivedEvents)
       this.#dropped(dir, 'too many events were waiting', revision)
@@ -154,7 +142,7 @@ export class ArchiveChecks {
   /** Picks a random restore point, using any base from which it can be reached. */
   async sample(rng: Rng, dirs = [...this.#dirs.values()]): Promise<Sample | undefined> {
     if (dirs.length === 0) return undefined
-    const { name, cluster, isDamaged, unnumberedUpTo } = rng.pick(dirs)
+    const { name, cluster, isDamaged } = rng.pick(dirs)
     const timeline = await this.#timelineOf(name)
     if (timeline === undefined) return undefined
     const { archive, catalog } = timeline
@@ -171,12 +159,7 @@ export class ArchiveChecks {
     return {
       cluster,
       archive,
-      restorePoint: timeline.atRevision(
-        revision,
-        this.#world.excuse('events have no numbers', base.revision <= unnumberedUpTo)
-          ? undefined
-          : base.revision,
-      ),
+      restorePoint: timeline.atRevision(revision, base.revision),
       mustBeLast: revision < reach,
     }
   }
@@ -261,8 +244,6 @@ export class ArchiveChecks {
     if (mismatch !== undefined) return `at the end of the archive, ${mismatch}`
     const stale = this.#world.plan.encrypts ? await this.#keyLag(step, timeline, state) : undefined
     if (stale !== undefined) return stale
-    // This flag excuses gaps, so it must not outlast the upgrade.
-    if (step.archiveAndStandby.events.hasOlder) return 'the events from before the upgrade are not confirmed'
     this.#countComplete(dir, gaps)
     return undefined
   }

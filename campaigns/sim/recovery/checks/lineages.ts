@@ -1,4 +1,3 @@
-import { Level } from '../../../../src/kv/feature-level.ts'
 import { ROOT } from '../../../../src/kv/access/access-control.ts'
 import type { ApplyResult, StateMachine } from '../../../../src/kv/types.ts'
 import { keysText } from '../history.ts'
@@ -13,22 +12,14 @@ interface Write {
 /** Checks that revisions, lease IDs, session IDs and clients only move forward from a cluster to its successors. */
 export class LineageChecks {
   readonly #world: RecoveryView
-  /**
-   * Lower bounds for a successor's revisions: the highest that it could know of, and the highest that its lineage
-   * actually reached.
-   */
-  readonly #floors = new Map<ClusterView, { readonly known: number; readonly reached: number }>()
-  /**
-   * Clusters restored from below the `Identity` feature level. Their members may run an older release, so their first
-   * revision is derived from the backup alone, and is not ordered relative to clock-based revisions.
-   */
-  readonly #unclocked: ClusterView[] = []
+  /** The lower bound for a successor's revisions: the highest that it could know of, or that its lineage reached. */
+  readonly #floors = new Map<ClusterView, number>()
   /** The lease IDs and session IDs that each cluster has issued. */
   readonly #ids = new Map<ClusterView, Set<string>>()
   /** The sessions that a standby had before it joined the lineage. They count only if they outlive its promotion. */
   readonly #earlySessions = new Map<ClusterView, number[]>()
-  /** True once a cluster has followed or succeeded another while either was below the `Identity` level. */
-  #hasOldSuccessor = false
+  /** True once a cluster has followed or succeeded another that had no identity yet. */
+  #hasUnidentifiedParent = false
   /** Keyed by value. */
   readonly #writes = new Map<string, Write>()
   /** For each client, the newest cluster with an identity that has acknowledged one of its writes. */
@@ -44,17 +35,7 @@ export class LineageChecks {
    * @param known the highest revision in its backup, archive or data directory
    */
   recordSuccessor(cluster: ClusterView, known: number): void {
-    const byClock = this.#lineageOf(cluster).filter(
-      (other) => !this.#unclocked.some((each) => other.descendsFrom(each)),
-    )
-    this.#floors.set(cluster, { known, reached: Math.max(0, ...byClock.map(({ revision }) => revision)) })
-  }
-
-  /** A cluster that was restored node by node has started. */
-  restored(cluster: ClusterView, featureLevel: number): void {
-    const isUnclocked = cluster.ids.length > 1 && featureLevel < Level.Identity
-    if (this.#world.excuse('a restore has no clock-based revisions', isUnclocked))
-      this.#unclocked.push(cluster)
+    this.#floors.set(cluster, Math.max(known, ...this.#lineageOf(cluster).map(({ revision }) => revision)))
   }
 
   sent(client: string, value: string): void {
@@ -71,8 +52,7 @@ export class LineageChecks {
 
   stepped(cluster: ClusterView, before: Step, after: Step, result: ApplyResult, machine: StateMachine): void {
     const { revision, keys, leases } = after.state
-    const isOldSuccessor = cluster.parents.size > 0 && before.featureLevel < Level.Identity
-    this.#hasOldSuccessor ||= isOldSuccessor || [...cluster.parents].some(({ step }) => !step?.isIdentified)
+    this.#hasUnidentifiedParent ||= [...cluster.parents].some(({ step }) => !step?.isIdentified)
     const isFollowing = after.archiveAndStandby.following !== undefined
     const early = this.#earlySessions.get(cluster) ?? []
     if ('session' in result && result.session > 0) {
@@ -89,8 +69,7 @@ export class LineageChecks {
       if (!before.state.leases!.has(id)) this.#issued(cluster, after, 'lease', id)
     if (keys === before.state.keys || keysText(keys) === keysText(before.state.keys)) return
     if (this.#floors.has(cluster)) this.#world.checked('successors move forward')
-    const { known = 0, reached = 0 } = this.#floors.get(cluster) ?? {}
-    const floor = Math.max(before.state.revision, known, this.#unclocked.includes(cluster) ? 0 : reached)
+    const floor = Math.max(before.state.revision, this.#floors.get(cluster) ?? 0)
     if (revision <= floor)
       cluster.broken(
         'fencing tokens',
@@ -122,7 +101,7 @@ export class LineageChecks {
   #mayMove(from: ClusterView, to: ClusterView): boolean {
     return (
       to.descendsFrom(from) ||
-      this.#world.excuse('a cluster has no identity', this.#hasOldSuccessor && !from.descendsFrom(to))
+      this.#world.excuse('a cluster has no identity', this.#hasUnidentifiedParent && !from.descendsFrom(to))
     )
   }
 

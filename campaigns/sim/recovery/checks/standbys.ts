@@ -1,8 +1,6 @@
-import { Level } from '../../../../src/kv/feature-level.ts'
 import { keysText, type State, textOf, within } from '../history.ts'
 import type { Step, ClusterView, RecoveryView } from '../views.ts'
 import type { StateMachine } from '../../../../src/kv/types.ts'
-import { startsBelow } from '../../settings.ts'
 
 /** The TTL that docs/backup-reference.md promises for a lease whose real TTL is unknown. */
 const UNKNOWN_TTL_MS = 24 * 3_600_000
@@ -20,8 +18,6 @@ interface StandbyRecord {
   readonly sinceMs: number
   /** True if the operator has allowed it to discard its data. */
   mayDiscard: boolean
-  /** True if it followed at a feature level that cannot store a source's identity, and has stored none since. */
-  lacksIdentity: boolean
 }
 
 /** Checks that a standby holds a prefix of its source's history, or has stopped for a valid reason. */
@@ -42,7 +38,6 @@ export class StandbyChecks {
       copiedAt: 0,
       sinceMs: this.#world.events.now,
       mayDiscard,
-      lacksIdentity: false,
     }
     known.mayDiscard ||= mayDiscard
     this.#standbys.set(standby, known)
@@ -63,8 +58,6 @@ export class StandbyChecks {
     if (following === undefined) return undefined
     const known = this.#standbys.get(standby)!
     this.#world.checked('a standby keeps following')
-    known.lacksIdentity ||= after.featureLevel < Level.Identity
-    known.lacksIdentity &&= following.sourceIdentity === undefined
     const { state } = after
     const prefix = textOf(following.prefix)
     const { kept, mayDiscard } = known
@@ -113,8 +106,7 @@ export class StandbyChecks {
 
   #checkTimes(standby: ClusterView, source: ClusterView, machine: StateMachine, revisions: number[]): void {
     const isEtcd = this.#world.isEtcd(source.site)
-    const lacksTimes = isEtcd || startsBelow(standby.plan, Level.Times)
-    const isComplete = !this.#world.excuse('the source or the standby keeps no times', lacksTimes)
+    const isComplete = !this.#world.excuse('the source keeps no times', isEtcd)
     this.#world.checked("a standby's TTLs and times")
     if (standby.times.inherit(source.times, machine, revisions, isComplete) === 0) return
     if (isEtcd) standby.broken('times', 'it has times for changes from etcd')
@@ -140,18 +132,15 @@ export class StandbyChecks {
    */
   #stopped(
     standby: ClusterView,
-    { sources, kept, sinceMs, lacksIdentity }: StandbyRecord,
+    { sources, kept, sinceMs }: StandbyRecord,
     continuing: readonly ClusterView[],
   ): void {
     const inOrder = [...sources]
-    const isReplaced = inOrder.some((source, i) => i > 0 && !this.#isSuccessor(source, inOrder[i - 1]!))
+    const isReplaced = inOrder.some((source, i) => i > 0 && !source.descendsFrom(inOrder[i - 1]!))
     const differs = isReplaced || continuing.length < sources.size || (kept === undefined && sources.size > 1)
     const isUnprovable = continuing.some(
       (source) =>
-        (sources.size > 1 ||
-          lacksIdentity ||
-          this.#world.isEtcd(source.site) ||
-          source.identifiedAtMs > sinceMs) &&
+        (sources.size > 1 || this.#world.isEtcd(source.site) || source.identifiedAtMs > sinceMs) &&
         source.step!.compactedRevision > (kept?.revision ?? 0),
     )
     if (
@@ -162,17 +151,6 @@ export class StandbyChecks {
         'standbys',
         `it stopped without a valid reason: ${standby.step!.archiveAndStandby.following!.stopped}`,
       )
-  }
-
-  /**
-   * True if a cluster can prove that it continues another. A backup of a standby on an older release does not record
-   * its source.
-   */
-  #isSuccessor(cluster: ClusterView, other: ClusterView): boolean {
-    const older = [...this.#standbys.keys()].filter(({ plan }) => startsBelow(plan, Level.Identity))
-    const isBetween = (standby: ClusterView): boolean =>
-      cluster.descendsFrom(standby) && !other.descendsFrom(standby)
-    return cluster.descendsFrom(other) && !older.some(isBetween)
   }
 
   /**
