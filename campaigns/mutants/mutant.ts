@@ -1,5 +1,4 @@
 import type { Feature } from '../sim/swarm/features.ts'
-import type { OldReleaseName } from '../sim/releases.ts'
 
 /** One change to the source. It still applies after files are moved and names are changed; see `SourceLocator`. */
 export interface Edit {
@@ -10,8 +9,8 @@ export interface Edit {
   readonly replace: string
 }
 
-/** A feature that a seed must have or must not have, or the release of its old nodes. */
-type FeatureFilter = Feature | `no ${Feature}` | `from ${OldReleaseName}`
+/** A feature that a seed must have or must not have. */
+type FeatureFilter = Feature | `no ${Feature}`
 
 /** What is expected to catch a mutant. */
 export type Catcher =

@@ -1,22 +1,17 @@
 import { defaultsOf, scenarioOf } from '../sim/scenario.ts'
 import { FEATURES } from '../sim/swarm/features.ts'
 import type { SeededResult } from './seeds.ts'
-import { OLD_RELEASES, type OldReleaseName } from '../sim/releases.ts'
 
 // Runs mutated clusters in their own process. `simulation-run.ts NODES SEEDS HOLDERS [FAULT …]` runs seeds from 1
 // until one violates an invariant, and prints the result as JSON. Pass `swarm`, `recovery` or `self-repair` as NODES to run
-// that simulation. For the swarm, the last arguments are feature filters. `from NAME` among them
-// sets the release of the old nodes.
+// that simulation. For the swarm, the last arguments are feature filters.
 const [nodes, seeds, leaseHolders] = process.argv.slice(2, 5).map(Number) as [number, number, number]
-const names = Object.keys(OLD_RELEASES) as OldReleaseName[]
-const oldRelease = names.find((name) => process.argv.includes(`from ${name}`))
-const chosen = process.argv.slice(5).filter((argument) => argument !== `from ${oldRelease}`)
+const chosen = process.argv.slice(5)
 const recovery = process.argv[2] === 'recovery'
 const selfRepair = process.argv[2] === 'self-repair'
 const swarm = process.argv[2] === 'swarm'
 const options = {
   ...defaultsOf({ recovery, selfRepair, swarm }),
-  oldRelease,
   ...(selfRepair && { rate: 2 }),
   ...(!Number.isNaN(nodes) && { nodes: [nodes], leaseHolders }),
   ...(!swarm && chosen.length > 0 && { faults: chosen }),

@@ -5,6 +5,7 @@ import { DURABILITY } from './table/durability.ts'
 import { SEGMENTS } from './table/segments.ts'
 import { ELECTIONS } from './table/elections.ts'
 import { FAST_WRITES } from './table/fast-writes.ts'
+import { FLOOR } from './table/floor.ts'
 import { FOUNDERS } from './table/founders.ts'
 import { GUARDS } from './table/guards.ts'
 import { COMPACTION } from './table/history.ts'
@@ -39,6 +40,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...REPLICATION,
   ...MEMBERS,
   ...FOUNDERS,
+  ...FLOOR,
   ...SELF_REPAIR,
   ...READS,
   ...READING,

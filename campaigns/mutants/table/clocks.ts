@@ -49,8 +49,8 @@ export const CLOCKS: readonly Mutant[] = [
     'A peer that is down, or has not replied to a new leader yet, confirms its clock',
     [
       'src/replica/lifecycle/peer-clocks.ts',
-      `peers.isConnected(id) && !peers.has(id, WALL_CLOCK_FEATURE)`,
-      `!peers.has(id, WALL_CLOCK_FEATURE)`,
+      `id === members.self ? nowMs`,
+      `id === members.self || !this.#followers.has(id) ? nowMs`,
     ],
     PEERS,
   ),
@@ -107,7 +107,11 @@ export const CLOCKS: readonly Mutant[] = [
   mutant(
     'behind-shortens-revocation',
     'A revocation by a clock that is behind ends before its token',
-    ['src/requests/tokens/changes.ts', `isOldKind(token) ? oldUntilMs : Infinity`, `oldUntilMs`],
+    [
+      'src/requests/tokens/changes.ts',
+      `Math.max(token.expiresAtMs, sharedMs)`,
+      `Math.max(Math.min(token.expiresAtMs, nowMs + MAX_TOKEN_TTL_MS), sharedMs)`,
+    ],
     TOKENS,
   ),
 ]

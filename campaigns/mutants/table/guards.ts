@@ -3,25 +3,13 @@ import { type Mutant, swarm } from '../mutant.ts'
 /** Bugs that lie between two features. No scenario is written for them: the swarm has to come across each. */
 export const GUARDS: readonly Mutant[] = [
   {
-    name: 'held-feature-level-rises',
-    mistake: 'A node ignores --max-feature-level, so the old release cannot read its data after a rollback',
-    edits: [
-      {
-        file: 'src/replica/wiring/parts.ts',
-        find: 'heldLevel: config.maxFeatureLevel || undefined',
-        replace: 'heldLevel: undefined',
-      },
-    ],
-    caughtBy: swarm('mixed-releases', 'from 0.5.0'),
-  },
-  {
     name: 'idle-session-closed-as-its-user',
     mistake: 'The leader closes an idle session in the name of its user, who may have been deleted',
     edits: [
       {
         file: 'src/replica/health/kept-responses.ts',
-        find: 'return { byLeader: true }',
-        replace: 'return { user: owner || ROOT }',
+        find: 'session: id, byLeader: true }',
+        replace: "session: id, user: sessions.find((each) => each.id === id)!.user || 'root' }",
       },
     ],
     caughtBy: swarm('access-control', 'low-memory'),
@@ -36,7 +24,7 @@ export const GUARDS: readonly Mutant[] = [
         replace: `required <= archived`,
       },
     ],
-    caughtBy: swarm('archive', 'history-limits', 'no mixed-releases', 'no rate-limits'),
+    caughtBy: swarm('archive', 'history-limits', 'no rate-limits'),
   },
   {
     name: 'guard-standby-refuses-deletes',

@@ -109,7 +109,7 @@ export const READING: readonly Mutant[] = [
         replace: `isNoLeaderError(error, method.kind !== 'other')`,
       },
     ],
-    caughtBy: swarm('sessionless-writes', 'no mixed-releases'),
+    caughtBy: swarm('sessionless-writes'),
   },
   {
     name: 'forwarded-write-reported-unsent',
@@ -121,7 +121,7 @@ export const READING: readonly Mutant[] = [
         replace: `i > sent ? cause : unprocessed`,
       },
     ],
-    caughtBy: swarm('sessionless-writes', 'no mixed-releases'),
+    caughtBy: swarm('sessionless-writes'),
   },
   {
     name: 'pipelined-request-shares-earlier-index',

@@ -12,7 +12,7 @@ function mutant(
   name: string,
   mistake: string,
   edits: Mutant['edits'],
-  caughtBy: Catcher = swarm('sessionless-writes', 'no mixed-releases'),
+  caughtBy: Catcher = swarm('sessionless-writes'),
 ): Mutant {
   return { name: `resend-${name}`, mistake, edits, caughtBy }
 }
@@ -112,16 +112,4 @@ export const RESENDS: readonly Mutant[] = [
     { file: 'src/requests/resender.ts', find: ` || caller.cancelled === true`, replace: `` },
     { file: ROUTER, find: `request.attempts > 0 &&`, replace: `request.attempts < 0 &&` },
   ]),
-  mutant(
-    'trusts-older-leader',
-    'A node relies on a tag that the leader ignores',
-    [
-      {
-        file: TRACKER,
-        find: `replica.peerHas(leader.id, WRITE_TAG_FEATURE)`,
-        replace: `(replica.peerHas(leader.id, WRITE_TAG_FEATURE) || replica.isConnectedTo(leader.id))`,
-      },
-    ],
-    ORIGIN_TESTS,
-  ),
 ]

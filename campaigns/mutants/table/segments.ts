@@ -100,30 +100,6 @@ export const SEGMENTS: readonly Mutant[] = [
     caughtBy: tests('storage/segments'),
   },
   {
-    name: 'segments-before-their-level',
-    mistake: 'A node changes its format although the cluster may still be rolled back',
-    edits: [
-      {
-        file: 'src/replica/state/segment-switch.ts',
-        find: 'featureLevel < Level.Segments',
-        replace: 'featureLevel < Level.Times',
-      },
-    ],
-    caughtBy: tests('replica/state/segment-switch'),
-  },
-  {
-    name: 'segments-before-their-checkpoint',
-    mistake: 'A node changes its format before the feature level is durable in its state',
-    edits: [
-      {
-        file: 'src/replica/state/segment-switch.ts',
-        find: 'checkpointer.index < reachedAt',
-        replace: 'checkpointer.index < 0',
-      },
-    ],
-    caughtBy: tests('replica/state/segment-switch'),
-  },
-  {
     name: 'lost-segment-with-later-entry',
     mistake: 'A lost segment is dropped although it has an entry after the checkpoint',
     edits: [
@@ -195,5 +171,30 @@ export const SEGMENTS: readonly Mutant[] = [
       },
     ],
     caughtBy: tests('evidence/running-node.slow'),
+  },
+  {
+    name: 'trimmed-before-first-rotation',
+    mistake:
+      'The log is trimmed while it is still in log/, where a record before the boundary counts as damage',
+    edits: [
+      {
+        file: 'src/storage/log/level-log-store.ts',
+        find: 'this.#segments.isSingle ? undefined : this.#trimTarget',
+        replace: 'this.#trimTarget',
+      },
+    ],
+    caughtBy: tests('storage/log-cut'),
+  },
+  {
+    name: 'first-trim-waits-for-full-segment',
+    mistake: 'A trim that is due does not bring the first rotation forward, so a small log is never trimmed',
+    edits: [
+      {
+        file: 'src/storage/log/level-log-store.ts',
+        find: '    if (this.#trimTarget !== undefined && this.#segments.isSingle) this.#segments.rotateSoon()\n',
+        replace: '',
+      },
+    ],
+    caughtBy: tests('storage/log-cut'),
   },
 ]

@@ -73,18 +73,6 @@ export const SESSIONS: readonly Mutant[] = [
         replace: `response && `,
       },
     ],
-    caughtBy: swarm('counters', 'mixed-releases', 'from 0.3.0'),
-  },
-  {
-    name: 'write-checksum-below-level',
-    mistake: 'Sessions keep checksums while older nodes do not',
-    edits: [
-      {
-        file: 'src/kv/commands.ts',
-        find: `featureLevel >= Level.WriteChecksums`,
-        replace: `featureLevel >= Level.First`,
-      },
-    ],
     caughtBy: tests('kv/sequence-reuse'),
   },
   {

@@ -80,35 +80,9 @@ export const SNAPSHOTS: readonly Mutant[] = [
     edits: [
       {
         file: 'src/storage/log/level-log-store.ts',
-        find: `    const boundary = trimBatch?.boundary ?? state.boundary
+        find: `    const boundary = trimTo ?? state.boundary
 `,
-        replace: `    const boundary = trimBatch === undefined ? state.boundary : { ...trimBatch.boundary, checksum: 0 }
-`,
-      },
-    ],
-    caughtBy: tests('storage/log-cut'),
-  },
-  {
-    name: 'cut-leaves-records-behind',
-    mistake: 'A trimmed slice of the log ends past records that were never scanned',
-    edits: [
-      {
-        file: 'src/storage/log/single-database.ts',
-        find: `  if (keys.length < MAX_BATCH_RECORDS) return`,
-        replace: `  if (keys.length <= MAX_BATCH_RECORDS) return`,
-      },
-    ],
-    caughtBy: tests('storage/log-cut'),
-  },
-  {
-    name: 'cut-log-stays-on-disk',
-    mistake: 'Trimmed log entries are left to LevelDB, which may keep them for gigabytes of further writes',
-    edits: [
-      {
-        file: 'src/storage/log/single-database.ts',
-        find: `    if (this.#trimmedBytes < RECLAIM_BYTES || this.#isReclaiming) return
-`,
-        replace: `    if (this.#trimmedBytes < 1000 * RECLAIM_BYTES || this.#isReclaiming) return
+        replace: `    const boundary = trimTo === undefined ? state.boundary : { ...trimTo, checksum: 0 }
 `,
       },
     ],

@@ -1,7 +1,7 @@
 import { type Edit, type Mutant, swarm } from '../mutant.ts'
 
 /** In these runs, followers are delayed on purpose. */
-const WITH_LAGGING_NODES = swarm('access-control', 'no mixed-releases', 'no leases', 'no semaphores')
+const WITH_LAGGING_NODES = swarm('access-control', 'no leases', 'no semaphores')
 
 function mutant(name: string, mistake: string, edit: Edit, caughtBy = swarm('access-control')): Mutant {
   return { name: `tokens-${name}`, mistake, edits: [edit], caughtBy }

@@ -4,7 +4,6 @@ import type { RunResult } from '../../../campaigns/sim/run.ts'
 import { scenarioOf } from '../../../campaigns/sim/scenario.ts'
 import { FEATURES } from '../../../campaigns/sim/swarm/features.ts'
 import { DEFAULT_SWARM, swarmPlanOf } from '../../../campaigns/sim/swarm/plan.ts'
-import { OLD_RELEASES } from '../../../campaigns/sim/releases.ts'
 
 const EVERYTHING = { ...DEFAULT_SWARM, features: FEATURES, nodes: [3] }
 const GUARDS = ['conditions: disk low', 'conditions: memory low', 'refusals: permission']
@@ -66,13 +65,6 @@ describe('the swarm', () => {
   it('replays a seed exactly', async () => {
     const again = await scenarioOf(1, EVERYTHING).run(() => {})
     assert.equal(again.traceHash, results[0]!.traceHash)
-  })
-
-  it('upgrades most runs with old nodes from the previous release, and some from each earlier one', () => {
-    const plans = Array.from({ length: 1000 }, (_, seed) => swarmPlanOf(seed, DEFAULT_SWARM))
-    const names = plans.filter(({ upgrades }) => upgrades.size > 0).map(({ oldRelease }) => oldRelease.name)
-    assert.ok(names.filter((name) => name === 'previous').length > 0.7 * names.length)
-    assert.deepEqual(new Set(names), new Set(Object.keys(OLD_RELEASES)))
   })
 
   it('draws every pair of features, and each without the other, within 100 seeds', () => {

@@ -34,11 +34,4 @@ describe('tokens in the swarm', () => {
       'issuer: outages survived with saved keys',
       'issuer: outages survived without saved keys',
     ]))
-
-  it('include the old kind and its end, across an upgrade', () =>
-    assertReached(['access-control', 'mixed-releases'], 1, [
-      'tokens: old ones accepted',
-      'tokens: old ones replaced by a client',
-      'tokens: refusals after refuseOldTokens',
-    ]))
 })
