@@ -3,9 +3,9 @@
 // events, and each component has its own random generator.
 //
 // Each run injects at least three kinds of fault: partitions, lost and reordered messages, crashes and power cuts at
-// any I/O step, pauses, clock skew, disk failures or membership changes. As in LevelDB, a power cut can lose any
-// unsynced batch. Once the faults end, the cluster must recover and the history must be linearizable. To add a fault,
-// write an object with a name and `apply(world)` in ./faults, and list it in index.ts there.
+// any I/O step, pauses, clock skew, disk failures, rolling restarts or membership changes. As in LevelDB, a power cut
+// can lose any unsynced batch. Once the faults end, the cluster must recover and the history must be linearizable. To add
+// a fault, write an object with a name and `apply(world)` in ./faults, and list it in index.ts there.
 //
 // After every step, invariants.ts checks Raft's five guarantees, durability before acknowledgment, equal state hashes,
 // exactly-once writes and watch events, and that a linearizable read sees everything committed or acknowledged before
@@ -16,7 +16,7 @@
 // forward their writes. The summary's `requests` line counts each path. Passwords and gRPC deadlines are not simulated.
 //
 // Every cluster starts below the oldest feature level, and no client's entry may precede the one that raises it: see
-// floor.ts. A quarter of the runs disturb the leaders until then, and a quarter have a rolling restart.
+// floor.ts. In the swarm and with --core, a quarter of the runs disturb the leaders until then.
 //
 // checks.ts names the checks that not every run reaches, and the excuses that skip one or pardon a wrong outcome. The
 // summary says in how many seeds each check ran and was excused.

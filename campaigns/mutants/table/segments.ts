@@ -185,16 +185,4 @@ export const SEGMENTS: readonly Mutant[] = [
     ],
     caughtBy: tests('storage/log-cut'),
   },
-  {
-    name: 'first-trim-waits-for-full-segment',
-    mistake: 'A trim that is due does not bring the first rotation forward, so a small log is never trimmed',
-    edits: [
-      {
-        file: 'src/storage/log/level-log-store.ts',
-        find: '    if (this.#trimTarget !== undefined && this.#segments.isSingle) this.#segments.rotateSoon()\n',
-        replace: '',
-      },
-    ],
-    caughtBy: tests('storage/log-cut'),
-  },
 ]

@@ -17,7 +17,7 @@ export interface FaultTarget {
   leaderOrAny(rng: Rng): NodeId
 }
 
-/** A fault that can be injected. To add one, just list it in `index.ts`. */
+/** A fault that can be injected. To add one, list it in `index.ts`, or plan it with `occasionally`. */
 export interface Fault<Target = FaultTarget> {
   readonly name: string
   /** The relative probability of being chosen. */

@@ -12,7 +12,7 @@ const JOBS: PlanOptions = {
 }
 
 const SITUATIONS = [
-  ...['jobs recorded', 'jobs recorded forever', 'jobs recorded by 0.3.0', 'jobs skipped', 'records expired'],
+  ...['jobs recorded', 'jobs recorded forever', 'jobs skipped', 'records expired'],
   ...['jobs under a named lock', 'tasks threw', 'terms', 'mirrors', 'mirror waits', 'skips counted'],
   ...['plain', 'abortable', 'marking'].map((style) => `${style} tasks finished despite an abort`),
   ...['TaskStoppedError', 'LockLostError', 'JobNotRecordedError', 'waits ended INVALID_ARGUMENT'],

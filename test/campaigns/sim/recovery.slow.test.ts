@@ -5,11 +5,11 @@ import { defaultsOf, scenarioOf } from '../../../campaigns/sim/scenario.ts'
 import { Totals } from '../../../campaigns/sim/totals.ts'
 
 /**
- * The campaign runs many more. In seed 926, the archive loses events at the revision of its newest base. In seed
- * 198484802, a compaction follows a segment whose acknowledgment was lost. In seed 11, wall clocks jump. In seed
- * 845810412, a compaction waits for an archive that needs a new base first.
+ * The campaign runs many more. In seed 11, wall clocks jump. In seed 845810412, the archive loses events at the revision
+ * of its newest base, a compaction follows a segment whose acknowledgment was lost, and another waits for an archive
+ * that needs a new base first.
  */
-const SEEDS = [1, 2, 3, 4, 11, 926, 198484802, 845810412]
+const SEEDS = [1, 2, 3, 4, 11, 845810412]
 const OPTIONS = defaultsOf({ recovery: true })
 
 describe('the recovery simulation', () => {

@@ -43,7 +43,7 @@ describe('the swarm', () => {
       `writes resent by ${role}`,
       `results from the log at ${role}`,
     ])
-    const missing = new Set(['fences', ...ways])
+    const missing = new Set(['fences', 'writes forwarded by call', ...ways])
     for (let seed = 1; seed <= 30 && missing.size > 0; seed++) {
       const { breach, requests } = await scenarioOf(seed, options).run()
       assert.equal(breach, undefined)
