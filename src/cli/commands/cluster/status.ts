@@ -246,8 +246,7 @@ function upgradeLines(status: ClusterStatus): string[] {
     ]
   if (versions.length < 2) return []
   return [
-    `The nodes run different versions (${versions.join(', ')}). The feature level is ${level}, ` +
-      'and can rise only after all nodes are upgraded.',
+    `The nodes run different versions (${versions.join(', ')}), at feature level ${level}. Finish the upgrade, or roll it back.`,
   ]
 }
 
