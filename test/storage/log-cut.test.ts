@@ -48,7 +48,10 @@ async function vote(store: LevelLogStore): Promise<void> {
 async function trimLog(store: LevelLogStore): Promise<void> {
   for (const upTo of [4, 8, 12]) {
     store.trim(store.trimPoint(upTo, 0)!)
-    while (!store.trimReady) await vote(store)
+    for (let votes = 0; !store.trimReady; votes++) {
+      assert.ok(votes < 100, 'the log did not rotate for the trim')
+      await vote(store)
+    }
     await store.append([])
   }
 }
