@@ -1,7 +1,6 @@
 import type { Caller } from '../../../rpc/message-stream.ts'
 import { status } from '../../../rpc/status.ts'
-import { bytesFieldSize, Writer } from '../../../wire/encoding/protobuf.ts'
-import { keyEntrySize } from '../../../wire/keys/reads.ts'
+import { Writer } from '../../../wire/encoding/protobuf.ts'
 import type { KeyEntry } from '../../../wire/types.ts'
 import { EtcdError, errors } from '../errors.ts'
 import type { RangeRequest } from '../messages.ts'
@@ -123,30 +122,22 @@ function checkStreamable(
     throw unsupported('revision filters')
 }
 
-/**
- * Reads an entire range into memory, in the requested order.
- *
- * @param maxBytes throws EtcdError if the entries exceed this size. Default: no limit
- */
+/** Reads an entire range into memory, in the requested order. */
 export async function readEntireRange(
   node: EtcdNode,
   request: RangeRequest,
   caller: Caller,
-  maxBytes = Infinity,
 ): Promise<RangeRead<readonly KeyEntry[]>> {
   const plan = planOf(request)
   const all: KeyEntry[] = []
   let first: RangeRead<unknown> | undefined
   let isTruncated: boolean
-  let bytes = 0
   const start = await startCursor(node, request, plan, caller)
   const consistency = start.isStale ? 'stale' : 'linearizable'
   for (let range = start.query; ;) {
     const revision = first?.revision ?? start.revision
     const page = decodePage(await node.store.read({ keys: [], range, consistency, revision }, caller))
     first ??= page
-    bytes += sizeOf(page.entries)
-    if (bytes > maxBytes) throw errors.requestTooLarge
     // No spread: there may be more entries than a call can take as arguments.
     for (const entry of page.entries) all.push(entry)
     isTruncated = page.more && page.length === range.limit
@@ -164,11 +155,6 @@ export async function readEntireRange(
     more: more || isTruncated,
     count: isCounted(plan) ? count : length,
   }
-}
-
-/** The size of the entries in a response, in bytes. */
-export function sizeOf(entries: readonly KeyEntry[]): number {
-  return entries.reduce((sum, entry) => sum + bytesFieldSize(keyEntrySize(entry)), 0)
 }
 
 function isHistorical(request: RangeRequest): boolean {
