@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Command } from 'commander'
+import { DIRECTORY_WITHOUT_SEGMENTS, inspectIdentity, writeIdentity } from '../../src/storage/identity.ts'
+import { NodeDisk } from '../../src/storage/node-disk.ts'
 import { injected, injectionObstacle, type InjectedError } from '../../test/cluster/support/injection.ts'
 import { Writer } from '../../test/cluster/support/writer.ts'
 import { smallDiskObstacle } from '../../test/cluster/support/small-disk.ts'
@@ -30,6 +32,7 @@ const counts = { passed: 0, failed: 0, skipped: 0 }
 const RUNS: Readonly<Record<Phase, (step: Step, error: InjectedError) => Promise<void>>> = Object.freeze({
   'first start': failsAlone,
   'start after kill -9': failsAlone,
+  'start in format 3': failsAlone,
   writes: failsInCluster,
   rotation: failsWhileRotating,
   snapshot: failsInCluster,
@@ -104,12 +107,16 @@ async function failsAlone(step: Step, error: InjectedError): Promise<void> {
   const [node] = cluster.nodes as [TestNode]
   const client = cluster.client({ timeoutMs: 30_000 })
   let writer: Writer | undefined
-  if (step.phase === 'start after kill -9') {
+  if (step.phase === 'start after kill -9' || step.phase === 'start in format 3') {
     node.start()
     writer = new Writer(client, { prefix: 'a', inFlight: 4 })
     await writer.more(50)
     await new Promise((resolve) => setTimeout(resolve, 300)) // for a checkpoint or two
     await node.kill()
+  }
+  if (step.phase === 'start in format 3') {
+    const disk = await NodeDisk.open(node.dataDir)
+    await writeIdentity(disk, { ...(await inspectIdentity(disk)), formatVersion: DIRECTORY_WITHOUT_SEGMENTS })
   }
   if (step.phase === 'clean stop') {
     node.start()

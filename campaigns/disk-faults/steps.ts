@@ -2,7 +2,14 @@ import { join } from 'node:path'
 import type { InjectedError } from '../../test/cluster/support/injection.ts'
 
 /** The phase of a node's life in which its disk fails. */
-export type Phase = 'first start' | 'start after kill -9' | 'writes' | 'rotation' | 'snapshot' | 'clean stop'
+export type Phase =
+  | 'first start'
+  | 'start after kill -9'
+  | 'start in format 3'
+  | 'writes'
+  | 'rotation'
+  | 'snapshot'
+  | 'clean stop'
 
 /** One point where a node writes to disk, and the system call that it uses. */
 export interface Step {
@@ -71,9 +78,9 @@ export const STEPS: readonly Step[] = Object.freeze([
   step('first start', 'term and vote: log, synced', 'fdatasync', wal('log'), 2),
   step('first start', 'term and vote: mark, written', 'pwrite64', file('mark'), 3),
   step('first start', 'term and vote: mark, synced', 'fdatasync', file('mark'), 2),
-  step('first start', 'format with segments, written', 'write,pwrite64', file('identity.tmp'), 2),
-  step('first start', 'format with segments, synced', 'fsync', file('identity.tmp'), 2),
-  step('first start', 'format with segments, renamed into place', 'rename', file('identity.tmp'), 2),
+  step('start in format 3', 'identity, written', 'write,pwrite64', file('identity.tmp')),
+  step('start in format 3', 'identity, synced', 'fsync', file('identity.tmp')),
+  step('start in format 3', 'identity, renamed into place', 'rename', file('identity.tmp')),
   ...['log', 'state-1'].flatMap((database) => [
     step(
       'start after kill -9',
