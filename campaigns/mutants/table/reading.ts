@@ -109,7 +109,7 @@ export const READING: readonly Mutant[] = [
         replace: `isNoLeaderError(error, method.kind !== 'other')`,
       },
     ],
-    caughtBy: swarm('sessionless-writes'),
+    caughtBy: tests('requests/resend'),
   },
   {
     name: 'forwarded-write-reported-unsent',
