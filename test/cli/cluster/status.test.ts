@@ -163,7 +163,7 @@ describe('balsa status', () => {
     )
     await mixed.run('status')
     assert.match(mixed.stdout.text, / n1 .*7001 .* 1\.3\.0\+c0\n.* n2 .* 1\.2\.3\n/)
-    assert.match(mixed.stdout.text, /different versions \(1\.3\.0\+c0, 1\.2\.3\)\. The feature level is 1/)
+    assert.match(mixed.stdout.text, /different versions \(1\.3\.0\+c0, 1\.2\.3\), at feature level 1\./)
   })
 
   it('reports when the number of voters differs from the setting', async () => {
