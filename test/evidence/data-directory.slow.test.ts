@@ -156,6 +156,24 @@ describe('a data directory', needs('posix'), () => {
       }
     })
 
+    it('gives up the trim if the segment with the checkpoint is lost just before the trim', async () => {
+      const ahead = await load(fresh())
+      await replay(ahead, ahead.machine.applied.index + 1)
+      await ahead.directory.close()
+      const directory = fresh()
+      const loaded = await load(directory)
+      const files = loaded.directory.logStore.files!
+      remove(join(directory, names.old))
+      const lost = (await files.findLost(ahead.machine.applied, unpaced))!
+      files.trimLost(lost)
+      for (const name of ['log-2', 'log-3', 'log-4', names.recent]) remove(join(directory, name))
+      await loaded.directory.logStore.append([])
+      assert.equal(files.lostUpTo, undefined)
+      assert.equal(files.isTrimmedTo(lost.checkpoint), false)
+      await assert.rejects(files.verify(unpaced), DamagedDataError)
+      await loaded.directory.close()
+    })
+
     it('is not trimmed until the whole state is verified', async () => {
       const directory = fresh()
       remove(join(directory, names.old))

@@ -72,7 +72,7 @@ export class LogRepair {
     driver.compact(lost.checkpoint)
     files.trimLost(lost)
     while (files.lostUpTo !== undefined && !driver.isStopped) await sleep(clock, TRIM_POLL_MS)
-    if (files.lostUpTo === undefined) warnOfLoss(logger, lost)
+    if (files.isTrimmedTo(lost.checkpoint)) warnOfLoss(logger, lost)
     return !driver.isStopped
   }
 

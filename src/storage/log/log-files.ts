@@ -45,9 +45,13 @@ export class LevelLogFiles implements LogFiles {
   }
 
   trimLost({ checkpoint, segments }: LostSegments): void {
-    if (checkpoint.index <= this.#log.state().boundary.index) return
+    if (this.isTrimmedTo(checkpoint)) return
     this.#log.segments.foundDamaged(segments)
     this.lostUpTo = checkpoint
+  }
+
+  isTrimmedTo(checkpoint: LogPosition): boolean {
+    return checkpoint.index <= this.#log.state().boundary.index
   }
 
   /** Follows the chain of checksums from `start` to where the log ends now. */

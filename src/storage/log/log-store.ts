@@ -107,6 +107,7 @@ export interface LogFiles {
   findLost(checkpoint: LogPosition, pace: Pace): Promise<LostSegments | undefined>
   /** Makes an append trim the log to the checkpoint, and set the segments aside. Verify the whole state first. */
   trimLost(lost: LostSegments): void
-  /** That checkpoint, until the trim is durable. Until then, a read may fail. */
+  /** That checkpoint, until the trim is durable, or more damage prevents it. Until then, a read may fail. */
   readonly lostUpTo: LogPosition | undefined
+  isTrimmedTo(checkpoint: LogPosition): boolean
 }
