@@ -49,7 +49,7 @@ export function assertNotEmpty(
 ): void {
   const commandName = fullNameOf(command)
   // Settings have their own rules, which also apply to variables and files.
-  if (commandName === 'serve') return
+  if (commandName === 'serve' || commandName === 'init') return
   const declared = command.registeredArguments
   // The arguments of a command to run are that command's business.
   const rest = declared.find((each) => each.variadic && each.name() !== 'command')

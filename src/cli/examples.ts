@@ -100,6 +100,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
     'sso --claim groups=ops --role root',
   ],
   'issuer unbind': ['sso --claim groups=ops --role root'],
+  init: ['--config balsa.json'],
   serve: ['--data /var/lib/balsa', '--config balsa.json'],
   cluster: ['start', 'add'],
   'cluster start': ['', '--nodes 5 --dir data --base-port 7101'],

@@ -47,6 +47,7 @@ const CLIENT_COMMANDS: Commands = Object.freeze({
 export const COMMANDS: Commands = Object.freeze({
   ...CLIENT_COMMANDS,
   ...group('Set up and run nodes:', {
+    init: async () => (await import('./commands/cluster/init.ts')).addInit,
     serve: async () => (await import('./commands/cluster/serve.ts')).addServe,
     cluster: async () => (await import('./commands/cluster/cluster.ts')).addCluster,
     certs: async () => (await import('./commands/access/certs.ts')).addCerts,

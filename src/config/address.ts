@@ -50,3 +50,8 @@ export function localAddressOf(bound: string): string {
   const { host, port } = parseAddress(bound)
   return isWildcard(host) ? `127.0.0.1:${port}` : bound
 }
+
+/** True if only this machine can reach a bound `host:port`. Other names may resolve differently at the next start. */
+export function isLoopback(address: string): boolean {
+  return /^(localhost\.?|(::ffff:)?127(\.\d+){3}|[0:]*:0*1)$/i.test(parseAddress(address, 0).host)
+}

@@ -104,10 +104,13 @@ export const SETTINGS = Object.freeze({
     dialAddresses,
   ),
   joinAs: oneOf(['voter', 'learner'], 'Role after `--join`. A learner receives all data but does not vote.'),
-  bootstrap: onOff(
-    true,
-    'Allow an empty founder to create the cluster. Turn it off once the cluster exists.',
-  ),
+  bootstrap: {
+    ...onOff(
+      true,
+      'Let an empty founder create the cluster without `balsa init`, even after it has lost its data.',
+    ),
+    defaultText: 'on if both ports are on loopback',
+  },
   selfRepair: onOff(
     false,
     'Replace an empty or damaged disk, and remove voters that are gone, without an operator. Needs `--join`.',
@@ -143,7 +146,7 @@ export const SETTINGS = Object.freeze({
     ...text(
       'name',
       'balsa',
-      'Permanent name of the cluster. Nodes with different names reject each other.',
+      'Permanent name of the cluster. If it is set, an empty node joins no cluster with another name.',
       notEmpty,
     ),
     defaultValue: 'balsa',
@@ -157,6 +160,10 @@ export const SETTINGS = Object.freeze({
   } satisfies Setting<ReadonlySet<string>>,
   writeMode: oneOf(['raft', 'nilext'], '`nilext` allows fast writes. Set it on all nodes.'),
   ...TLS_SETTINGS,
+  insecure: onOff(
+    false,
+    'Trust other machines: allow ports without TLS beyond loopback, and callers without a certificate or login. Access control and `--tls-client-auth` still apply.',
+  ),
   followTlsCa: optional('file', 'none', "CA of a standby's source cluster."),
   followTlsCert: optional('file', 'none', 'Client certificate for the source cluster.'),
   followTlsKey: optional('file', 'none', 'Private key for `--follow-tls-cert`.'),

@@ -58,6 +58,8 @@ export interface LoadOptions {
   readonly pickIncarnation?: () => number
   /** Finds the cluster for a new node to join. Default: the node forms a new cluster with its configured peers. */
   readonly join?: FindCluster | undefined
+  /** May refuse the start, by throwing. Nothing has been written to the log yet, and no start has been recorded. */
+  readonly checkState?: (directory: DataDirectory, machine: StateMachine) => void
   /** The state machine's limits, which must be the same on every node. Default: `KV_LIMITS`. */
   readonly limits?: KvLimits
   /** Tuning for the state machine; `cacheBytes` comes from the config. Default: `KV_TUNING`. */
@@ -103,6 +105,7 @@ export async function loadReplica(config: NodeConfig, options: LoadOptions): Pro
     const { machine, loadedFrom } = await loadState(directory, (store, rows) =>
       restore(store, withProgress(store, rows, progress)),
     )
+    options.checkState?.(directory, machine)
     if (!directory.isVerified)
       logger.info({ loadedFrom }, 'the files of values will be verified in the background')
     if (loadedFrom === 'stale summaries')
@@ -198,7 +201,8 @@ async function* withProgress(store: StateStore, rows: StoredRows, progress: Repo
 
 function refuseToFound({ path }: Disk): never {
   throw new ConfigurationError(
-    `${path} is empty, and --bootstrap is off. Check --data, or add --join to join the running cluster.`,
+    `${path} is empty. If this node has had data, check --data and its volume, or add --join to copy the data from ` +
+      'the running cluster. For a new cluster, run `balsa init` once with the same settings, or set --bootstrap on just to try Balsa.',
   )
 }
 

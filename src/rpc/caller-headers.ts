@@ -88,11 +88,13 @@ export function isFromNode(headers: Headers): boolean {
 const RELAY_HEADERS = Object.freeze(['origin', 'forwarded', 'x-forwarded-for', 'x-real-ip', 'via'])
 
 /** True if the call comes directly from a program on this machine, not from a web page or through a proxy. */
-export function isLocalCall(
-  { remoteAddress, localAddress }: Pick<Socket, 'localAddress' | 'remoteAddress'>,
-  headers: Pick<Headers, 'get'>,
-): boolean {
+export function isLocalCall(socket: SocketAddresses, headers: Pick<Headers, 'get'>): boolean {
+  return isFromThisMachine(socket) && RELAY_HEADERS.every((name) => headers.get(name) === undefined)
+}
+
+type SocketAddresses = Pick<Socket, 'localAddress' | 'remoteAddress'>
+
+export function isFromThisMachine({ remoteAddress, localAddress }: SocketAddresses): boolean {
   if (remoteAddress === undefined) return false
-  const isSameHost = remoteAddress === localAddress || /^(?:::1$|(?:::ffff:)?127\.)/.test(remoteAddress)
-  return isSameHost && RELAY_HEADERS.every((name) => headers.get(name) === undefined)
+  return remoteAddress === localAddress || /^(?:::1$|(?:::ffff:)?127\.)/.test(remoteAddress)
 }

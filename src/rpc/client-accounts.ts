@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net'
 import type { Clock, Timer } from '../common/clock.ts'
 import { CLIENT_NAME_HEADER, type ClientApi, MAX_CLIENT_NAME_LENGTH } from '../wire/admin/clients.ts'
+import { isFromThisMachine } from './caller-headers.ts'
 import type { Headers } from './http2/headers.ts'
 
 /** The totals of active accounts are marked at this interval. Rates cover the time since the oldest mark. */
@@ -17,7 +18,12 @@ const APIS: readonly (readonly [path: RegExp, api: ClientApi])[] = [
   [/^\/console/, 'console'],
 ]
 
-export type AccountSocket = Pick<Socket, 'bytesRead' | 'bytesWritten' | 'remoteAddress' | 'remotePort'> & {
+export type AccountSocket = Pick<
+  Socket,
+  'bytesRead' | 'bytesWritten' | 'localAddress' | 'remoteAddress' | 'remotePort'
+> & {
+  /** True if the client has presented a valid certificate. */
+  readonly authorized?: boolean
   destroy(): void
   once(event: 'close', listener: () => void): void
 }
@@ -62,6 +68,8 @@ export class ClientAccount {
   group: ClientAccount | undefined
   /** Undefined for a group. */
   readonly socket: AccountSocket | undefined
+  /** True if the client is on this machine, or has presented a valid certificate. */
+  readonly isTrusted: boolean
   /** When a call was last held, refused or ended for a reason that another node may not have. */
   unservedAt = -Infinity
   readonly #host: AccountHost
@@ -82,6 +90,7 @@ export class ClientAccount {
   ) {
     this.address = address
     this.socket = socket
+    this.isTrusted = socket !== undefined && (socket.authorized === true || isFromThisMachine(socket))
     this.openedAt = openedAt
     this.#host = host
     this.#dismiss = dismiss

@@ -73,7 +73,11 @@ export interface ServerOptions {
   /** Tracks unread responses, if several of a node's servers share one total. */
   readonly backlog?: NodeBacklog
   /** Returns an error status to reject a call, or undefined to allow it. Default: all calls are allowed. */
-  readonly refusalOf?: (headers: Headers, connection: AcceptedConnection) => CallStatus | undefined
+  readonly refusalOf?: (
+    headers: Headers,
+    connection: AcceptedConnection,
+    account: ClientAccount | undefined,
+  ) => CallStatus | undefined
   /** True if calls come from other nodes, which forward them on behalf of their clients. Default: false. */
   readonly forwarded?: boolean
   /** Returns true for a streaming method that `whenIdle` should not wait for. Default: it waits for none. */
@@ -423,7 +427,7 @@ class ClientConnection implements AcceptedConnection {
       this.drain()
       return this.#refuse(stream, headers, { code: status.UNAUTHENTICATED, ...this.#incoming.refusal })
     }
-    const refusal = this.#options.refusalOf?.(headers, this)
+    const refusal = this.#options.refusalOf?.(headers, this, this.#account)
     if (refusal !== undefined) return this.#refuse(stream, headers, refusal)
     if (cached !== undefined) return new AcceptedCall(stream, cached)
     const timeout = headers.get('grpc-timeout')

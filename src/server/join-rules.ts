@@ -62,6 +62,11 @@ export function mayFound({ bootstrap, directory, isFounder }: FoundingFacts): bo
   return directory === 'new' ? bootstrap && isFounder : directory === 'founding'
 }
 
+/** The Helm chart adds the suffix when it restores a cluster, and its pods keep their settings. */
+export function answersTo(clusterName: string, given: string): boolean {
+  return clusterName === given || clusterName === `${given}-restored`
+}
+
 export function membershipAction(facts: MembershipFacts): MembershipAction {
   const { cluster, directory, isConnected } = facts
   if (facts.foundsOrJoins && directory !== 'used') {

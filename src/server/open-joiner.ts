@@ -1,9 +1,12 @@
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
 import type { Logger } from 'pino'
 import { type ImmediateLogin, loginHeaders } from '../client/access/credentials.ts'
 import { callRuntime } from '../client/network/cluster-call.ts'
 import { grpcConnector } from '../client/network/grpc-connector.ts'
 import { systemClock } from '../common/clock.ts'
 import type { NodeConfig } from '../config/config.ts'
+import { IDENTITY_FILE } from '../storage/identity.ts'
 import { loadJoinCredentials } from './certificates.ts'
 import { Joiner } from './joiner.ts'
 import { peerStackOf } from './peer-stack.ts'
@@ -25,7 +28,8 @@ export async function openJoiner(
   const connector = grpcConnector(credentials, headers, undefined, stack)
   const anonymous = grpcConnector(credentials, undefined, undefined, stack)
   const clock = systemClock({ keepAlive: true })
-  const joiner = new Joiner(config, { ...callRuntime(anonymous, clock), connector, logger })
+  const hasIdentity = (): boolean => existsSync(join(config.dataDir, IDENTITY_FILE))
+  const joiner = new Joiner(config, { ...callRuntime(anonymous, clock), connector, hasIdentity, logger })
   return {
     joiner,
     caller: () => ({

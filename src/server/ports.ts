@@ -14,6 +14,7 @@ import type { PeerGuard } from './peer-guard.ts'
 import { PEER_WINDOW_BYTES, peerKeepalive, MAX_PEER_WINDOW_BYTES } from '../transport/dialing.ts'
 import { MAX_MESSAGE_BYTES } from '../wire/message-size.ts'
 import { statusMethod } from '../wire/services.ts'
+import type { CallerGate } from './caller-gate.ts'
 import { NodeCertificates } from './certificates.ts'
 import { newPageServer } from './pages.ts'
 import type { ErrorHandler } from '../common/error-handler.ts'
@@ -60,6 +61,13 @@ export interface ClientPort extends Port {
   close(): void
 }
 
+interface ClientPortDeps {
+  readonly gate: CallerGate | undefined
+  readonly logger: Logger
+  readonly onError: ErrorHandler
+  readonly scheduler: Scheduler
+}
+
 /**
  * Listens for clients. Handlers must be added in the same turn of the event loop in which this resolves.
  *
@@ -69,11 +77,7 @@ export interface ClientPort extends Port {
  */
 export async function openClientPort(
   config: NodeConfig,
-  {
-    logger,
-    onError,
-    scheduler,
-  }: { readonly logger: Logger; readonly onError: ErrorHandler; readonly scheduler: Scheduler },
+  { gate, logger, onError, scheduler }: ClientPortDeps,
   peers: number,
 ): Promise<ClientPort> {
   const { clock } = scheduler
@@ -94,8 +98,11 @@ export async function openClientPort(
     backlog,
     maxRequestBytes: config.maxRequestBytes + MESSAGE_OVERHEAD_BYTES,
     maxMessageBytes: MAX_MESSAGE_BYTES,
-    refusalOf: (headers, connection) =>
-      ALWAYS_SERVED.has(headers.get(':path')!) ? undefined : connections.refusalOf(connection),
+    refusalOf(headers, connection, account) {
+      const path = headers.get(':path')!
+      if (ALWAYS_SERVED.has(path)) return undefined
+      return connections.refusalOf(connection) ?? gate?.refusalOf(path, account)
+    },
     isOpenEnded: (path) => OPEN_ENDED.test(path),
     windowBytes: CLIENT_WINDOW_BYTES,
     keepalive: { everyMs: CLIENT_KEEPALIVE_MS, timeoutMs: CLIENT_PING_TIMEOUT_MS, clock },

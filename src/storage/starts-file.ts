@@ -22,6 +22,8 @@ export interface StartStore {
    * @param logBatch the latest log batch on disk
    */
   recordStart(logBatch: number): Promise<readonly Start[]>
+  /** True if the last start was by 0.7.0 or earlier, which demanded nothing of callers from other machines. */
+  readonly servedAnyCaller: boolean
   /** The latest known start of each peer, with the latest known batch of its log. */
   readonly peers: ReadonlyMap<NodeId, Start>
   /** Records a peer's latest start, and resolves once it is durable. Rejects with DiskError or DiskFullError. */
@@ -51,6 +53,8 @@ interface Content {
   readonly peers: Readonly<Record<NodeId, readonly Start[]>>
   readonly leftBehind: readonly NodeId[]
   readonly admittedAt?: number | undefined
+  /** The count of the last start by 0.8.0 or later. Earlier releases keep it unchanged, so it reveals a rollback. */
+  readonly gatedAt?: number
 }
 
 const EMPTY_CONTENT: Content = Object.freeze({ own: [], peers: {}, leftBehind: [] })
@@ -93,6 +97,10 @@ export class StartsFile implements StartStore {
     return this.#content.own
   }
 
+  get servedAnyCaller(): boolean {
+    return this.own.at(-1)?.count !== this.#content.gatedAt
+  }
+
   get peers(): ReadonlyMap<NodeId, Start> {
     return new Map(
       Object.entries(this.#content.peers).flatMap(([id, starts]) =>
@@ -116,7 +124,7 @@ export class StartsFile implements StartStore {
   async recordStart(logBatch: number): Promise<readonly Start[]> {
     const count = (this.own.at(-1)?.count ?? 0) + 1
     const own = [...this.own, { count, random: this.#random(), logBatch }].slice(-MAX_OWN_STARTS)
-    await this.#write((content) => ({ ...content, own }))
+    await this.#write((content) => ({ ...content, own, gatedAt: count }))
     return own
   }
 

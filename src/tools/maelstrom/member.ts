@@ -139,6 +139,7 @@ async function openMemoryDirectory(nodeId: NodeId, members: readonly NodeId[]): 
       leftBehind: [],
       rememberLeftBehind: async () => {},
       admittedAt: undefined,
+      servedAnyCaller: false,
       rememberAcceptance: async () => {},
     },
     // Maelstrom nodes have no addresses.

@@ -1,31 +1,17 @@
-import { existsSync } from 'node:fs'
-import { join } from 'node:path'
 import { type Command, Option } from 'commander'
 import { type Logger, pino } from 'pino'
-import { loginOf, type TlsFlags } from '../../global-options.ts'
+import { loginOf } from '../../global-options.ts'
 import { systemClock, waitAtMost } from '../../../common/clock.ts'
-import { ConfigurationError } from '../../../common/errors.ts'
-import {
-  resolveConfig,
-  type ConfigFile,
-  type ConfigSources,
-  type NodeConfig,
-} from '../../../config/config.ts'
-import { describeInvisible } from '../../../config/spelling.ts'
-import { flagOf, SETTING_KEYS, SETTINGS } from '../../../config/settings.ts'
-import { environmentName } from '../../../config/variables.ts'
-import { parseJson } from '../../../common/json.ts'
+import type { NodeConfig } from '../../../config/config.ts'
 import type { Joiner } from '../../../server/joiner.ts'
 import type { NodeOptions, RunningNode } from '../../../server/node.ts'
 import { openJoiner } from '../../../server/open-joiner.ts'
-import { IDENTITY_FILE } from '../../../storage/identity.ts'
-import { TextError } from '../../../common/text.ts'
 import { nodeControlFromEnv } from '../../cluster/manager.ts'
 import type { CliContext, Invocation } from '../../context.ts'
 import { escapeText } from '../../output/escape.ts'
 import { setDataAside, withCopiesNamed } from './joining.ts'
+import { addSettings, configOf } from './node-settings.ts'
 import { type StopSignal, stopSignal } from '../../signals.ts'
-import { readText } from '../../input/text-input.ts'
 
 /** The process exits this long after `--drain-ms`, even if the node has not stopped. */
 const STOP_GRACE_MS = 10_000
@@ -35,49 +21,16 @@ Exit codes: 0 stopped by a signal, 2 invalid settings, 3 address or cluster unav
 data, 5 disk failure, 6 disk full, 7 data from another node, cluster or format, 8 outdated copy of
 the data or a second cluster, 70 internal error. The last line of the log explains what to do.`
 
-/** The headings of the help, each with the settings under it. A setting belongs to the first that matches. */
-const HELP_GROUPS: readonly (readonly [heading: string, keys: RegExp])[] = [
-  ['Options:', /^(id|data|memory|cors|consoleAddresses)$|listen$|advertise$/i],
-  [
-    'Cluster:',
-    /^(peers|join|joinAs|bootstrap|selfRepair|voters|removeAfterMs|leaderPriority|clusterName)$|Feature|Handover/,
-  ],
-  ['TLS:', /^(tls|peerTls)/],
-  ['Standby:', /^follow/],
-  ['History:', /history|autoCompaction/i],
-  ['Logs and metrics:', /^(logLevel|audit|slowMs)$|metrics/i],
-  ['Limits:', /^(max(Key|Value|Request)Bytes|maxTxnOps|maxConnections|minFreeBytes)$/],
-  ['Advanced (the defaults suit most clusters):', /./],
-]
-
-type ServeOptions = { readonly config?: string; readonly withParent?: boolean } & ConfigSources['flags']
-
 /** `balsa serve`: runs one node in this process until a signal or an error stops it. */
 export function addServe(program: Command, invocation: Invocation): void {
   const command = program
     .command('serve')
     .description('run a node; every option can also be set as BALSA_<NAME> or in the --config file')
-    .configureHelp({ showGlobalOptions: false })
-    .addOption(new Option('--config <file>', 'JSON configuration file (or BALSA_CONFIG)'))
     .addOption(new Option('--with-parent', 'exit when the parent process exits').hideHelp())
-  const groupOf = (key: string): number => HELP_GROUPS.findIndex(([, keys]) => keys.test(key))
-  for (const key of SETTING_KEYS.toSorted((a, b) => groupOf(a) - groupOf(b))) {
-    command.optionsGroup(HELP_GROUPS[groupOf(key)]![0])
-    const flag = flagOf(key)
-    const { placeholder, description, defaultText } = SETTINGS[key]
-    const help = `${description} Default: ${defaultText.replaceAll('`', '')}. (${environmentName(flag)})`
-    command.addOption(
-      // Collect all values, so that a repeated setting is an error instead of being silently overridden.
-      new Option(`--${flag} <${placeholder}>`, help).argParser(
-        (text, previous: string[] | undefined = []) => [...previous, text],
-      ),
-    )
-  }
+  addSettings(command)
   command.addHelpText('after', EXIT_CODES_HELP)
-  command.action(async (options: ServeOptions) => {
-    // The program has global options with the same names, which consume these flags first.
-    const { tlsCa, tlsCert, tlsKey } = command.optsWithGlobals<TlsFlags>()
-    invocation.exitCode = await serve({ ...options, tlsCa, tlsCert, tlsKey }, invocation.context)
+  command.action(async () => {
+    invocation.exitCode = await serve(command, invocation.context)
   })
 }
 
@@ -86,25 +39,18 @@ export function addServe(program: Command, invocation: Invocation): void {
  * @returns 0 if a signal stopped the node
  * @throws StopError if the node failed to start or stopped on its own
  */
-async function serve(
-  { config: path, withParent, ...flags }: ServeOptions,
-  context: CliContext,
-): Promise<number> {
+async function serve(command: Command, context: CliContext): Promise<number> {
+  const { withParent } = command.opts<{ readonly withParent?: boolean }>()
   // Listen from the beginning, so that a signal during startup is not missed.
   using stop = stopSignal(context.signals, { withParent: withParent ?? false })
-  const file = await readConfigFile(path ?? (context.env.BALSA_CONFIG || undefined), context)
-  const { env, heapBytes } = context
-  const { bytes: memoryBytes, source: memorySource } = context.memoryLimit?.() ?? {}
-  const sources = { flags, env, file, heapBytes, memoryBytes, memorySource }
-  const { config, warnings, newNodeProblem } = resolveConfig(sources)
-  if (newNodeProblem !== undefined && !existsSync(join(config.dataDir, IDENTITY_FILE)))
-    throw new ConfigurationError(newNodeProblem)
+  const { config, warnings } = await configOf(command, context)
   // Log to the stream rather than the file descriptor, because the stream is flushed before the process exits. JSON
   // escapes only some control characters, so escape the rest.
   const hooks = { streamWrite: (line: string) => escapeText(line, context.stdout) }
   const logger = pino({ level: config.logLevel, base: { node: config.id }, hooks }, context.stdout)
   for (const warning of warnings) logger.warn(warning)
-  const joining = config.join === undefined ? undefined : await openJoiner(config, loginOf(env), logger)
+  const joining =
+    config.join === undefined ? undefined : await openJoiner(config, loginOf(context.env), logger)
   const run = {
     config,
     context,
@@ -220,28 +166,4 @@ async function stopNode(node: RunningNode, reason: string, { config, logger, sto
   const stopError = await waitAtMost(clock, STOP_GRACE_MS, node.stopped)
   if (stopError) throw stopError
   logger.info('the node has stopped')
-}
-
-async function readConfigFile(
-  path: string | undefined,
-  context: CliContext,
-): Promise<ConfigFile | undefined> {
-  if (path === undefined) return undefined
-  const invisible = describeInvisible(path)
-  if (invisible !== undefined) {
-    throw new ConfigurationError(`The configuration file name contains ${invisible}. Remove it.`)
-  }
-  let text: string
-  try {
-    text = await readText(path, context)
-  } catch (error) {
-    const { message } = error as Error
-    throw new ConfigurationError(`The configuration file ${message}. Check --config.`, { cause: error })
-  }
-  try {
-    return { path, content: parseJson(text) }
-  } catch (error) {
-    const separator = error instanceof TextError ? ': ' : ' is not valid JSON: '
-    throw new ConfigurationError(`${path}${separator}${(error as Error).message}`, { cause: error })
-  }
 }
