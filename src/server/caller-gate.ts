@@ -8,7 +8,7 @@ import { statusMethod } from '../wire/services.ts'
 import type { NodeHealth } from './health.ts'
 
 /** The probes and the metrics, over gRPC and HTTP. They have no keys or values. */
-const PROBES = /^\/(?:grpc\.health\.v1\.Health|livez|readyz|health|version|metrics)(?:\/|$)/
+const PROBES = /^\/(?:grpc\.health\.v1\.Health|livez|readyz|health|version|metrics)(?:\/[\w-]+)?$/
 
 /** How long a user's connection outlasts access control, in milliseconds. It may be waiting for the response to that change. */
 const GRACE_MS = 1000

@@ -52,7 +52,7 @@ class Network {
     const id = `n${number}`
     const ports = [`--listen=[::]:700${number}`, `--peer-listen=[::]:800${number}`]
     const own = [`--id=${id}`, `--data=${join(this.#dir, id)}`, `--health-listen=[::]:900${number}`]
-    const common = ['--min-free-bytes=0', '--audit=on']
+    const common = ['--min-free-bytes=0', '--audit=on', '--insecure', '--bootstrap']
     const command = [process.execPath, MAIN, 'serve', ...ports, ...own, ...common, ...flags]
     const node = spawn('nsenter', [...this.#enter, ...command])
     for (const output of [node.stdout, node.stderr]) output.on('data', (text) => (this.log += String(text)))

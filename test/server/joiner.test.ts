@@ -21,6 +21,7 @@ class Fixture {
   learned: string[] = []
   readonly logged: string[] = []
   readonly joiner: Joiner
+  clusterName = 'balsa'
   members = IDS
   voters = IDS
   connected = ['n2', 'n3']
@@ -35,9 +36,9 @@ class Fixture {
   /** The identity in the hello of a node at a learned address. */
   identity: Uint8Array | undefined
 
-  constructor(join = 'n2:7001,n3:7001', selfRepair = 'on') {
+  constructor(join = 'n2:7001,n3:7001', selfRepair = 'on', flags = {}) {
     const peers = IDS.map((id) => `${id}=${id}:8001`).join(',')
-    const { config } = resolveConfig({ flags: { id: 'n1', peers, join, selfRepair } })
+    const { config } = resolveConfig({ flags: { id: 'n1', peers, join, selfRepair, ...flags } })
     const log = (fields: { reason?: string } | string, message?: string): void =>
       void this.logged.push(typeof fields === 'string' ? fields : `${message}: ${fields.reason}`)
     const connector: JoinerDeps['connector'] = {
@@ -81,11 +82,39 @@ class Fixture {
       connected: this.connected.includes(id),
       entriesBehind: 0,
     }))
-    return { clusterId: FOUNDER.clusterId, clusterName: 'balsa', members, ...this.history }
+    return { clusterId: FOUNDER.clusterId, clusterName: this.clusterName, members, ...this.history }
   }
 }
 
 describe('Joiner', () => {
+  for (const [given, found] of [
+    [undefined, 'production'],
+    ['production', 'production'],
+    ['production', 'production-restored'],
+  ] as const)
+    it(`lets an empty node with the name ${given} join ${found}`, async () => {
+      const fixture = new Fixture(undefined, 'on', { clusterName: given })
+      fixture.clusterName = found
+      assert.equal((await fixture.joiner.findCluster())?.clusterName, found)
+    })
+
+  it('refuses a cluster with another name, even the default one', async () => {
+    const fixture = new Fixture(undefined, 'off', { clusterName: 'balsa', peers: undefined })
+    fixture.clusterName = 'production'
+    await assert.rejects(fixture.joiner.findCluster(), /cluster "production", but .* is "balsa"/)
+  })
+
+  it('keeps a founder waiting while its addresses lead to a cluster with another name', async () => {
+    const fixture = new Fixture(undefined, 'on', { clusterName: 'staging', bootstrap: 'off' })
+    fixture.clusterName = 'production'
+    const found = fixture.joiner.findCluster()
+    await fixture.clock.advance(60_000)
+    assert.match(fixture.logged.join(), /belongs to the cluster "production"/)
+    fixture.clusterName = 'staging'
+    await fixture.clock.advance(1000)
+    assert.equal((await found)?.clusterName, 'staging')
+  })
+
   for (const [identity, expected] of [
     ['ours', ['tunnel:1', 'n2:7001', 'n3:7001']],
     ['theirs', ['tunnel:1']],
