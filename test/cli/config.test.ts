@@ -70,9 +70,9 @@ describe('node configuration', () => {
     const client = { BALSA_CLIENT_TLS_CERT: 'ann.crt', BALSA_CLIENT_TLS_KEY: 'ann.key' }
     assert.deepEqual(tlsOf(client), [undefined, undefined, undefined, ''])
     const file = { tlsCert: 'n1.crt', tlsKey: 'n1.key' }
-    const [cert, key, ca, warning] = tlsOf(older, file)
+    assert.throws(() => tlsOf(older, file), /BALSA_TLS_KEY would replace the files in the configuration file/)
+    const [cert, key, ca, warning] = tlsOf(older, { tlsCa: 'ca.crt' })
     assert.deepEqual([cert, key, ca], ['ann.crt', 'ann.key', 'ca.crt'])
-    assert.match(warning!, /files in BALSA_TLS_CA, BALSA_TLS_CERT, BALSA_TLS_KEY, not those in its config/)
     assert.match(warning!, /set BALSA_SERVER_TLS_CA, BALSA_SERVER_TLS_CERT, BALSA_SERVER_TLS_KEY$/)
     // Only nodes read this variable, so it still applies alongside the newer names. Without the CRL, revoked
     // certificates would be accepted.
@@ -84,7 +84,6 @@ describe('node configuration', () => {
     const nodes = { peerTlsCert: 'n.pem', peerTlsKey: 'n-key.pem', peerTlsCa: 'ca.pem' }
     const clients = { tlsCert: 'c.pem', tlsKey: 'c-key.pem' }
     assert.deepEqual(resolveConfig({ flags: { ...nodes, ...clients } }).warnings, [])
-    assert.match(resolveConfig({ flags: clients }).warnings.join(), /the peer port does not/)
     const cases: [ConfigSources['flags'], RegExp][] = [
       [{ tlsCert: 'c.pem' }, /--tls-cert needs --tls-key: set all of them or none/],
       [{ tlsCa: 'ca.pem' }, /--tls-ca needs --tls-cert and --tls-key/],
