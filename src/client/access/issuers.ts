@@ -50,16 +50,6 @@ const FIELDS: Readonly<Record<IssuerChange['action'], readonly string[]>> = Obje
 
 const RULE_FIELDS = new Set(['name', 'value', 'isPrefix'])
 
-/** The starts that all subjects of an issuer share: GitHub, GitLab, HCP Terraform, Kubernetes, SPIFFE, and URLs. */
-const COMMON_STARTS = [
-  'repo:',
-  'project_path:',
-  'organization:',
-  'system:serviceaccount:',
-  'spiffe://',
-  'https://',
-]
-
 export function isIssuerChange(change: { readonly action: string }): change is IssuerChange {
   return Object.hasOwn(FIELDS, change.action)
 }
@@ -106,13 +96,8 @@ export function bindingWarning({ role, claims }: IssuerBinding): string | undefi
 function ruleWarning({ name, value, isPrefix }: ClaimRule): string | undefined {
   if (value === '')
     return `the rule for ${name} has no value, so it matches the tokens in which that claim is empty`
-  if (!isPrefix) return undefined
-  const prefix = `the prefix ${JSON.stringify(value)}`
-  if (value === '/' || (name === 'sub' && COMMON_STARTS.some((start) => start.startsWith(value))))
-    return `${prefix} names nobody, so it may match all of the issuer's tokens. If a variable should follow it, check that it is set`
-  const isStructured = value.includes('@') || COMMON_STARTS.some((start) => value.startsWith(start))
-  if (isStructured && /[a-z\d]$/i.test(value))
-    return `${prefix} also matches ${JSON.stringify(`${value}-other`)}. End it with a separator, or bind the whole value`
+  if (isPrefix && /[:@].*[a-z\d]$/i.test(value))
+    return `the prefix "${value}" also matches "${value}-other". End it with a separator, or bind the whole value`
   return undefined
 }
 

@@ -83,17 +83,28 @@ export function isSecureUrl(url: string): boolean {
  * earlier releases have such bindings, so the client and the leader check this, and the state machine does not.
  */
 export function bindingProblem({ claims }: Binding): string | undefined {
-  const prefix = claims.find(({ value, isPrefix }) => isPrefix && value === '')
-  if (prefix !== undefined)
-    return (
-      `the prefix for the claim ${JSON.stringify(prefix.name.slice(0, 128))} is empty, so it matches anyone. ` +
-      "To give the role to all of the issuer's tokens, bind the claim iss to its URL"
-    )
+  for (const { name, value } of claims.filter(({ isPrefix }) => isPrefix)) {
+    const problem = prefixProblem(name, value)
+    if (problem) return `the prefix for the claim ${JSON.stringify(name.slice(0, 128))} ${problem}`
+  }
   if (claims.length === 0 || claims.some(({ value }) => value !== '')) return undefined
   return (
     `the value for the claim ${JSON.stringify(claims[0]!.name.slice(0, 128))} is empty, so it matches anyone for whom ` +
     'the issuer leaves it empty. If you mean that, add a rule with a value'
   )
+}
+
+/** The starts that all subjects of an issuer share: GitHub, GitLab, HCP Terraform, Kubernetes, SPIFFE, and URLs. */
+const STARTS = ['repo:', 'project_path:', 'organization:', 'system:serviceaccount:', 'spiffe://', 'https://']
+
+/** An organization, namespace or domain follows the common start. A prefix that stops short of its end admits other owners. */
+function prefixProblem(name: string, value: string): string | undefined {
+  const words = value.includes(':') ? value : `${value}:`
+  if (value === '' || value === '/' || (name === 'sub' && STARTS.some((start) => start.startsWith(words))))
+    return `${value ? 'names nobody' : 'is empty'}, so it matches anyone. To give the role to all of the issuer's tokens, bind the claim iss to its URL`
+  const start = STARTS.find((each) => value.startsWith(each)) ?? /^[^@/:]+@/.exec(value)?.[0]
+  if (start === undefined || !/^[^/:]*[a-z\d]$/i.test(value.slice(start.length))) return undefined
+  return "also matches a stranger's longer name. End it with a separator, or bind the whole value"
 }
 
 /** The claims or the header of a JSON Web Token. */

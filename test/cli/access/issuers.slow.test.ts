@@ -217,7 +217,7 @@ describe('balsa issuer explain', () => {
 })
 
 describe('a binding that may admit strangers', () => {
-  it('is refused by the leader if it is empty, and otherwise causes warnings', async () => {
+  it('is refused, by the leader too, unless its prefix has the whole name of an owner', async () => {
     await using site = await Site.start()
     const method = {
       path: kvMethods.ChangeRights.path,
@@ -229,8 +229,12 @@ describe('a binding that may admit strangers', () => {
       timeoutMs: 30_000,
       login: { user: 'root', password: 'a long password' },
     }
-    for (const isPrefix of [true, false]) {
-      const bindings = [{ role: 'root', claims: [{ name: 'sub', value: '', isPrefix }] }]
+    for (const [value, isPrefix, message] of [
+      ['', true, /is empty/],
+      ['', false, /is empty/],
+      ['repo:acme', true, /a stranger's/],
+    ] as const) {
+      const bindings = [{ role: 'root', claims: [{ name: 'sub', value, isPrefix }] }]
       const change = {
         user: '',
         role: '',
@@ -241,16 +245,20 @@ describe('a binding that may admit strangers', () => {
       } as const
       await assert.rejects(callAsOperator(method, change, options), {
         code: 'INVALID_ARGUMENT',
-        message: /is empty/,
+        message,
       })
     }
     const bind = (prefix: string) =>
       site.run(['issuer', 'bind', 'sso', '--role', 'shop', '--claim-prefix', `sub=${prefix}`])
-    assert.equal(await bind('repo:acme/'), '0 OK ')
+    for (const prefix of ['repo', 'repo:', 'system:', 'https://', '/'])
+      assert.match(await bind(prefix), /^2 .*names nobody/, prefix)
+    for (const prefix of ['repo:acme', 'system:serviceaccount:shop', 'spiffe://acme.org', 'ada@acme.org'])
+      assert.match(await bind(prefix), /^2 .*a stranger's/, prefix)
+    for (const prefix of ['repo:acme/', 'system:serviceaccount:shop:', 'system:serviceaccount:team-', 'org'])
+      assert.equal(await bind(prefix), '0 OK ', prefix)
     assert.doesNotMatch(await site.run(['issuer', 'ls']), /warning|root/)
-    assert.match(await bind('repo:'), /^0 .*names nobody/)
-    assert.match(await bind('repo:acme'), /^0 .*also matches/)
-    assert.match(await site.run(['issuer', 'ls']), /names nobody.*also matches/)
+    assert.match(await bind('repo:acme/app:ref:refs/tags/v'), /^0 .*also matches/)
+    assert.match(await site.run(['issuer', 'ls']), /also matches/)
   })
 })
 
