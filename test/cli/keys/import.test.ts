@@ -228,12 +228,33 @@ describe('balsa import of records', () => {
     assert.match(errors, /line 3: keys whose lease has expired are skipped/)
   })
 
+  it('refuses an etcd export without values, but not one that starts with empty ones', async () => {
+    const bare = numbered(3000).map(({ key }) => ({ ...kvs[0], key: btoa(key), value: undefined }))
+    for (const flags of [[], ['--format', 'etcd']]) {
+      const { code, errors, keys } = await run('a', JSON.stringify({ header, kvs: bare }), flags)
+      assert.deepEqual([code, keys], [2, {}])
+      assert.match(errors, /without --keys-only/)
+    }
+    for (const value of ['', 'v']) {
+      const last = { ...kvs[0], key: btoa('z'), value: btoa(value) }
+      const { code, errors, keys } = await run('a', JSON.stringify({ header, kvs: [...bare, last] }))
+      assert.deepEqual([code, Object.keys(keys).length, keys.k1, keys.z], [0, 3001, '', value])
+      assert.doesNotMatch(errors, /warning/)
+    }
+  })
+
+  it('does not make a leased key of etcd permanent', async () => {
+    const { code, errors, keys } = await run('a', lines({ ...kvs[0], lease: 7 }))
+    assert.deepEqual([code, keys], [2, {}])
+    assert.match(errors, /line 1: the key has a lease/)
+    assert.equal((await run('a', lines({ ...kvs[0], lease: 7, ttlMs: 5000 }))).code, 0)
+  })
+
   it('warns once about each thing that it drops', async () => {
     for (const [record, warning] of [
       [{ key: 'a', value: '', ttl: 5 }, /line 1: ignoring unknown field "ttl"/g],
       [{ key: 'a', value: '', flags: 42 }, /Consul flags are not imported/g],
-      [{ ...kvs[0], lease: 7 }, /will not expire/g],
-      [{ ...kvs[0], value: undefined }, /--keys-only/g],
+      [{ key: 'a', value: '', lease: 7 }, /will not expire/g],
       [{ header, kvs, more: true }, /incomplete/g],
     ] as const) {
       const { code, errors } = await run('a', lines(record, record))

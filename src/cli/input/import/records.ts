@@ -39,6 +39,9 @@ const SAMPLE_VALUE_BYTES = 16 * 1024
 /** A longer value is unlikely to be valid base64 by accident. */
 const MAX_WORD_BYTES = 24
 
+/** An etcd export that starts with this many keys without a value is taken to have none. */
+const MAX_BARE_KEYS = 100_000
+
 const EXPECTED = 'expected a record such as {"key": "a", "value": "1"}'
 
 /**
@@ -53,8 +56,9 @@ export async function* recordItems(
   onDetected: (format: string) => void,
 ): AsyncGenerator<Item> {
   let fileFormat: RecordFormat | undefined
-  /** The first records of what looks like a Consul export. They wait until their values have confirmed that. */
+  /** The first records of a Consul or etcd export. They wait until the values show that the file is what it seems. */
   const sample: Item[] = []
+  let hasValues = false
   let isConfirmed = explicitFormat !== undefined
   let isUndoFile: boolean | undefined
   for await (const part of partsOf(chunks)) {
@@ -84,6 +88,12 @@ export async function* recordItems(
     if (fields.encoding === undefined && format !== (fileFormat ??= format))
       throw lineError(line, `a record in ${format} format follows ${fileFormat} records: pass --format`)
     const item = itemOf(fields, format, line, warn)
+    hasValues ||= fields.value !== undefined
+    // etcd omits an empty value, so only the whole file shows whether it was exported with --keys-only.
+    if (!hasValues) {
+      if (item && sample.push(item) >= MAX_BARE_KEYS) break
+      continue
+    }
     if (!isConfirmed && format === 'consul') {
       if (item && sample.push(item) < SAMPLE_RECORDS && item.value.length < SAMPLE_VALUE_BYTES) continue
       assertEncoded(sample)
@@ -93,6 +103,11 @@ export async function* recordItems(
     yield* sample.splice(0)
   }
   if (sample.length === 0) return
+  if (!hasValues)
+    throw lineError(
+      sample[0]!.line,
+      `the export has no values: repeat it without --keys-only. If they are empty, pipe it through jq '.kvs[].value //= ""'`,
+    )
   assertEncoded(sample)
   onDetected(NAMES.consul)
   yield* sample
@@ -268,16 +283,20 @@ function itemOf(fields: Fields, format: RecordFormat, line: number, warn: Warn):
   }
 
   warnAboutUnknownFields(fields, KNOWN_FIELDS[format], line, warn)
-  if (fields.value === undefined)
-    warn(line, 'records without a value are imported as empty; do not export with --keys-only')
   if (format === 'consul' && Number(fields.flags) > 0) warn(line, 'Consul flags are not imported')
   if (fields.leftMs === 0) {
     warn(line, 'keys whose lease has expired are skipped')
     return undefined
   }
   const ttlMs = ttlOf(fields, line)
-  if (ttlMs === undefined && Number(fields.lease) > 0)
+  if (ttlMs === undefined && Number(fields.lease) > 0) {
+    if (format === 'etcd')
+      throw lineError(
+        line,
+        `the key has a lease, and would never expire here. Add "ttlMs", or leave such keys out with jq 'del(.kvs[] | select(.lease))'`,
+      )
     warn(line, 'leases are not imported: keys with a lease but no "ttlMs" will not expire')
+  }
   return { ...pair, ttlMs, line }
 }
 
