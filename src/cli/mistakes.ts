@@ -1,4 +1,4 @@
-// Command lines that are valid, but rarely do what their author meant. Scripts may rely on them, so they still run.
+// Command lines that are valid, but rarely do what their author meant.
 import type { Command } from 'commander'
 import { type CliContext, writeLines } from './context.ts'
 import { UsageError } from './failure.ts'
@@ -46,7 +46,7 @@ export async function checkPrefixes(command: Command, context: CliContext): Prom
 }
 
 /**
- * Catches a word such as `ls` where a name is expected. On a terminal, a file of that name is refused.
+ * Catches a word such as `ls` where a name is expected. A path of that name is refused.
  *
  * @param meaning what the word is taken for, if not a file
  */
@@ -58,7 +58,6 @@ export async function checkName(
 ): Promise<void> {
   if (!isVerb(name)) return
   const message = `"${name}" is not a subcommand here, but ${meaning ?? 'a path to write to'}. ${advice ?? `If you mean that, write ./${name}`}`
-  if (meaning === undefined && context.stdin.isTTY === true && context.stderr.isTTY === true)
-    throw new UsageError(message)
+  if (meaning === undefined) throw new UsageError(message)
   await warn(context, message)
 }

@@ -89,15 +89,9 @@ describe('a command that may not do what was meant', () => {
     assert.doesNotMatch(errors, /warning/)
   })
 
-  it('refuses a file named like a subcommand on a terminal, and warns a script', async () => {
-    let errors = ''
-    const stderr = { isTTY: true, write: (text: string, done: () => void) => ((errors += text), done()) }
-    const context = (isTTY: boolean) => ({ stdin: { isTTY }, stderr }) as unknown as CliContext
-    await assert.rejects(checkName(context(true), 'ls'), UsageError)
-    await checkName(context(true), './ls')
-    assert.equal(errors, '')
-    await checkName(context(false), 'ls')
-    assert.match(errors, /warning: "ls" is not a subcommand/)
+  it('refuses a path that is named like a subcommand, in a script too', async () => {
+    await assert.rejects(checkName({} as CliContext, 'ls'), UsageError)
+    await checkName({} as CliContext, './ls')
   })
 
   it('counts with incr', async () => {

@@ -1,6 +1,7 @@
 import { InvalidArgumentError, Option } from 'commander'
 import { formatTime, parseTime as parse } from '../../config/times.ts'
 import type { CliContext } from '../context.ts'
+import { UsageError } from '../failure.ts'
 import { warn } from '../mistakes.ts'
 
 export { formatTime } from '../../config/times.ts'
@@ -26,15 +27,13 @@ export function timeOption(flags: string, description: string, nowMs?: number): 
   ).argParser((text) => parseTime(text, nowMs))
 }
 
-/** `--since DATE --until DATE` looks like a whole day. */
-export async function warnOfEqualTimes(
+/** `--since DATE --until DATE` looks like a whole day. Other equal times may ask for the changes at one instant. */
+export async function checkEqualTimes(
   { since, until }: { readonly since?: number; readonly until?: number },
   context: CliContext,
 ): Promise<void> {
   if (since === undefined || since !== until) return
-  await warn(
-    context,
-    `the interval is empty: --since and --until are both ${formatTime(since)}. ` +
-      'A date means the start of that day, so for a whole day, pass the next date to --until',
-  )
+  const problem = `the interval is empty: --since and --until are both ${formatTime(since)}`
+  if (new Date(since).setHours(0, 0, 0, 0) !== since) return await warn(context, problem)
+  throw new UsageError(`${problem}. A date means the start of that day, so pass the next date to --until`)
 }

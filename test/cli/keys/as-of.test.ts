@@ -97,13 +97,16 @@ describe('all readers of the past, at the same times', () => {
     assert.equal('from' in period && period.lastUncertain, revision)
   })
 
+  it('refuse equal dates, which look like a whole day', async () => {
+    for (const line of ['changes --since today --until today', 'archive log --since today --until today'])
+      await assert.rejects(run(line), { actual: 2, message: /the interval is empty/ }, line)
+  })
+
   it('warn about an empty interval', async () => {
     for (const line of [
-      'changes --since today --until today',
       'changes --until 5s --since 5s --undo --json',
       'changes --since 5s --to-revision 2',
       'changes --from-revision 4 --until 15s',
-      'archive log --since today --until today',
       'archive log --since 2999-01-01',
     ])
       assert.match((await run(line)).errors, /warning: the interval is empty/, line)

@@ -21,8 +21,8 @@ import { globalOptions } from '../../global-options.ts'
 import { type IdentityFlag, identityOption, readIdentities } from '../../backup/key-files.ts'
 import { showProgress } from '../../output/progress.ts'
 import { interruptible } from '../../signals.ts'
-import { formatTime, timeOption, warnOfEqualTimes } from '../../input/times.ts'
-import { warn } from '../../mistakes.ts'
+import { checkEqualTimes, formatTime, timeOption } from '../../input/times.ts'
+import { checkPrefixes, warn } from '../../mistakes.ts'
 import { display, jsonKey } from '../../input/values.ts'
 import { type Call, statusWithLeader, withClient } from '../../with-client.ts'
 
@@ -101,6 +101,7 @@ async function withArchive(
 ): Promise<void> {
   const { context } = invocation
   const { json } = globalOptions(command, context.env)
+  await checkPrefixes(command, context)
   const identities = await readIdentities(command.opts<IdentityFlag>(), context)
   if (location === undefined) {
     await withClient(command, invocation, async (call) => {
@@ -160,7 +161,7 @@ async function log(
   const { stdout, stderr } = context
   if (since > until)
     throw new UsageError(`--since ${formatTime(since)} is after --until ${formatTime(until)}`)
-  await warnOfEqualTimes(flags, context)
+  await checkEqualTimes(flags, context)
   if (since > Math.max(Date.now(), timeline.end.timeMs))
     await warn(context, `the interval is empty: --since ${formatTime(since)} is in the future`)
   for (const { first, last } of await timeline.gaps())
