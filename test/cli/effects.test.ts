@@ -141,7 +141,7 @@ describe('help', () => {
 
   it('groups all settings of serve, with the advanced ones last', async () => {
     const { text } = await balsa('help', 'serve')
-    assert.equal(text.match(/^  --\S+ </gm)?.length, SETTING_KEYS.length + 1)
+    assert.equal(text.match(/^  --\S+ [<[]/gm)?.length, SETTING_KEYS.length + 1)
     assert.match(text, /^Options:[^]*--data [^]*^Cluster:[^]*^TLS:[^]*^Advanced[^]*--checkpoint-bytes /m)
   })
 })

@@ -72,7 +72,7 @@ const MUST_NOT_FOUND: readonly Partial<Values<DiscoveryFacts>>[] = [
 
 const DISCOVERY_RULES: readonly Rule<DiscoveryFacts, ReturnType<typeof discoveryAction>>[] = [
   {
-    source: manual('The founders create the cluster once all of them are present and empty'),
+    source: manual('the founders create the cluster once all of them are present'),
     when: [
       { directory: ['new'], isFounder: YES, bootstrap: YES, clusterMayExist: NO, isStopped: NO },
       { directory: ['founding'], clusterMayExist: NO, isStopped: NO },
@@ -80,7 +80,7 @@ const DISCOVERY_RULES: readonly Rule<DiscoveryFacts, ReturnType<typeof discovery
     action: 'found',
   },
   {
-    source: manual('Other nodes wait'),
+    source: manual('It waits, with its ports closed'),
     when: MUST_NOT_FOUND.map((node) => ({ ...node, foundsOrJoins: YES, isStopped: NO })),
     action: 'wait',
   },

@@ -29,11 +29,13 @@ export async function commandsOf(root: string): Promise<Facts> {
   const visit = (command: Command, parent: string): void => {
     for (const alias of command.aliases()) commands[parent + alias] = []
     const path = parent + command.name()
-    commands[path] = command.options.flatMap(({ short, long, required, argChoices }) =>
+    commands[path] = command.options.flatMap(({ short, long, optional, required, argChoices }) =>
       [short ?? [], long ?? []]
         .flat()
         .flatMap((flag) =>
-          (argChoices ?? [required ? 'VALUE' : '']).map((value) => `${flag} ${value}`.trimEnd()),
+          (argChoices ?? (optional ? ['', 'VALUE'] : [required ? 'VALUE' : ''])).map((value) =>
+            `${flag} ${value}`.trimEnd(),
+          ),
         ),
     )
     for (const inner of command.commands) visit(inner, `${path} `)
