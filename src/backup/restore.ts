@@ -1,4 +1,4 @@
-import { cp, rm } from 'node:fs/promises'
+import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Clock, timeOfDay } from '../common/clock.ts'
 import { ConfigurationError, WrongDirectoryError } from '../common/errors.ts'
@@ -25,7 +25,7 @@ import { LevelStateStore } from '../storage/state/level-state-store.ts'
 import { MARK_FILE } from '../storage/log/mark.ts'
 import { convertInPlace, OLD_STATE } from '../storage/migration/backup-with-packs.ts'
 import { sortDatabaseName } from '../storage/migration/conversion.ts'
-import { NodeDisk, SEQUENTIAL_ACCESS, TEMP_SUFFIX } from '../storage/node-disk.ts'
+import { copyFiles, NodeDisk, SEQUENTIAL_ACCESS, TEMP_SUFFIX } from '../storage/node-disk.ts'
 import { PeersFile, PEERS_FILE } from '../storage/peers-file.ts'
 import { countsAsData } from '../storage/private-directory.ts'
 import type { SnapshotMeta } from '../storage/snapshot/snapshot.ts'
@@ -269,7 +269,7 @@ async function runAndClose<T>(store: LevelStateStore, work: () => Promise<T>): P
 async function duplicateState(from: Disk, to: Disk): Promise<void> {
   const target = join(to.path, FIRST_STATE)
   try {
-    await cp(join(from.path, FIRST_STATE), target, { recursive: true })
+    await copyFiles(join(from.path, FIRST_STATE), target)
   } catch (error) {
     throw fileWriteFailure(error, target)
   }

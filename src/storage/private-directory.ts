@@ -1,8 +1,11 @@
-import { mkdirSync, statSync } from 'node:fs'
-import { dirname, resolve } from 'node:path'
+import { chmodSync, lstatSync, mkdirSync, readdirSync, statSync } from 'node:fs'
+import { dirname, join, resolve } from 'node:path'
 
 /** The mode for files that other users must not read because they contain password hashes. */
 export const PRIVATE_FILE_MODE = 0o600
+
+/** LevelDB's files are readable by all, so their directory must keep others out. The umask decides about the group. */
+export const DATABASE_MODE = 0o770
 
 /** File systems create this directory at their root. */
 export const LOST_AND_FOUND = 'lost+found'
@@ -11,8 +14,8 @@ export const LOST_AND_FOUND = 'lost+found'
 export const SET_ASIDE_PREFIX = 'damaged-'
 
 const PRIVATE_DIRECTORY_MODE = 0o700
-/** The permission bit that lets any user enter a directory. */
-const WORLD_EXECUTABLE = 0o001
+const OTHERS = 0o007
+const DATABASE_NAME = /^(log|(log|state|damaged)-\d.*)$/
 
 /**
  * Creates a directory that only its owner can access, and any missing parents with default permissions. An existing
@@ -32,14 +35,17 @@ export function makePrivateDirectory(path: string): string | undefined {
 }
 
 /**
- * True if every user on this machine can read a directory, and this process runs as its owner and so could change
- * that.
+ * Denies other users access to the databases in a data directory, which a copy or an older release may have left open.
+ * The directory itself keeps its mode: it may be the root of a volume, or have other files.
  */
-export function isWorldAccessible(path: string): boolean {
-  if (statSync(path).uid !== process.getuid?.()) return false
-  for (let current = resolve(path); ; current = dirname(current)) {
-    if ((statSync(current).mode & WORLD_EXECUTABLE) === 0) return false
-    if (current === dirname(current)) return true
+export function protectDatabases(directory: string): void {
+  for (const name of readdirSync(directory).filter((each) => DATABASE_NAME.test(each))) {
+    try {
+      const stats = lstatSync(join(directory, name))
+      if (stats.isDirectory() && stats.mode & OTHERS) chmodSync(join(directory, name), stats.mode & ~OTHERS)
+    } catch {
+      // Only its owner can change it, and only if the file system has modes.
+    }
   }
 }
 

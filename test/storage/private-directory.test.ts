@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
-import { chmodSync, mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { before, describe, it } from 'node:test'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
-import { isWorldAccessible, makePrivateDirectory } from '../../src/storage/private-directory.ts'
+import { makePrivateDirectory } from '../../src/storage/private-directory.ts'
 import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 
@@ -31,21 +31,34 @@ describe('a data directory', needs('posix'), () => {
     assert.throws(() => makePrivateDirectory(join(base, 'file')), { code: 'EEXIST' })
   })
 
-  it('counts as world-accessible only if everyone can reach it', (t) => {
-    // The user's own temporary directory may be private, as it is on macOS.
-    const shared = mkdtempSync(join('/tmp', 'balsa-test-'))
-    t.after(() => rmSync(shared, { recursive: true }))
-    chmodSync(shared, 0o755)
-    const data = join(shared, 'above', 'data')
-    mkdirSync(data, { recursive: true })
-    for (const [above, own, isOpen] of [
-      [0o755, 0o755, true],
-      [0o755, 0o750, false],
-      [0o700, 0o755, false],
-    ] as const) {
-      chmodSync(join(shared, 'above'), above)
-      chmodSync(data, own)
-      assert.equal(isWorldAccessible(data), isOpen)
+  it('creates and copies databases without access for others', async (t) => {
+    const umask = process.umask(0o002)
+    t.after(() => process.umask(umask))
+    const disk = await NodeDisk.open(temporaryDirectory())
+    const options = { createIfMissing: true, writeBufferSize: 65_536, cacheSize: 65_536 }
+    await (await disk.openDatabase('state-1', options)).close()
+    assert.equal(modeOf(join(disk.path, 'state-1')), 0o770)
+    chmodSync(join(disk.path, 'state-1'), 0o775)
+    await disk.copyDatabase('state-1', 'state-2')
+    assert.equal(modeOf(join(disk.path, 'state-2')), 0o770)
+  })
+
+  it("denies others access to a node's existing databases, and changes nothing else", async () => {
+    const [data, elsewhere] = [temporaryDirectory(), temporaryDirectory()]
+    const own = ['log', 'log-2', 'state-1', 'damaged-1', 'damaged-1-state-1'].map((name) => join(data, name))
+    const others = [data, elsewhere, join(data, 'logs')]
+    for (const path of [...own, ...others]) {
+      mkdirSync(path, { recursive: true })
+      chmodSync(path, 0o2775)
     }
+    symlinkSync(elsewhere, join(data, 'log-3'))
+    const modesOf = (paths: string[]) => new Set(paths.map((path) => statSync(path).mode & 0o7777))
+    // So far, it could be /var.
+    await NodeDisk.open(data)
+    assert.deepEqual(modesOf(own), new Set([0o2775]))
+
+    writeFileSync(join(data, 'identity'), '')
+    await NodeDisk.open(data)
+    assert.deepEqual([modesOf(own), modesOf(others)], [new Set([0o2770]), new Set([0o2775])])
   })
 })
