@@ -429,12 +429,14 @@ export class Operator {
   async #startArchive(cluster: Cluster): Promise<void> {
     const { encrypts, lagMs, keepMs } = this.#world.plan
     if (this.#world.isEtcd(cluster.site) || this.#rng.chance(0.15)) return
-    const change = this.#keyRng.pick<KeyChange>(['new key', 'keep'])
+    const change = this.#keyRng.pick<KeyChange>(['new key', 'plaintext'])
     await this.#retryUntil(
       cluster,
       ({ archiving }) =>
         archiving.set(
-          encrypts ? this.#world.encryption.request(change, lagMs) : { location: LOCATION, lagMs, keepMs },
+          encrypts
+            ? this.#world.encryption.request(change, lagMs)
+            : { location: LOCATION, lagMs, keepMs, plaintext: true },
         ),
       ({ archiveAndStandby }) => archiveAndStandby.archive !== undefined,
     )

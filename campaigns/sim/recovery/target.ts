@@ -212,8 +212,12 @@ class MemoryStore implements ObjectStore {
     )
   }
 
-  async directories(): Promise<string[]> {
-    throw new Error('listing directories is not simulated')
+  directories(): Promise<string[]> {
+    return this.#send('list the directories', () => [
+      ...new Set(Array.from(this.#objects.entries(), ([name]) => posix.dirname(name))).difference(
+        new Set('.'),
+      ),
+    ])
   }
 
   async delete(name: string): Promise<void> {

@@ -92,7 +92,7 @@ export class SwarmSites {
     await this.#process.sleep(this.#rng.between(500, 3000))
     while (primary.step?.archiveAndStandby.archive === undefined) {
       await runOnLeader(this.#process, primary, ({ archiving }) =>
-        archiving.set({ location: LOCATION, lagMs, keepMs }),
+        archiving.set({ location: LOCATION, lagMs, keepMs, plaintext: true }),
       )
       await this.#process.sleep(300)
     }

@@ -48,6 +48,9 @@ export function newArchiveDirName(clusterName: string, nowMs: number, random: Ui
   return `${clusterName.replace(/[^\w-]/g, '_').slice(0, 64)}-${day}-${Buffer.from(random).toString('hex')}`
 }
 
+/** Matches the results of `newArchiveDirName`. */
+export const ARCHIVE_DIR_NAME = /-\d{4}-\d\d-\d\d-[\da-f]{8}$/
+
 /** The cluster that a standby follows. */
 export interface FollowSettings {
   /** Its comma-separated endpoints. */

@@ -9,7 +9,7 @@ import { until } from '../../support/until.ts'
 import { balsa, balsaOk } from '../support/balsa.ts'
 
 describe('the commands for an encrypted archive', () => {
-  it('start it, keep its keys, read it only with the right one, and turn encryption off', async () => {
+  it('start it, keep its keys, read it only with the right one, turn encryption off, and use no defaults after a stop', async () => {
     const [place, dir] = [temporaryDirectory(), temporaryDirectory()]
     const [key, other, restored] = [join(dir, 'key'), join(dir, 'other'), join(dir, 'restored')]
     const recipient = (await balsa('keygen', key)).text.trim()
@@ -38,5 +38,15 @@ describe('the commands for an encrypted archive', () => {
       assert.match((await run(...args, '--identity', key)).text, output)
     }
     assert.match(await start('--no-encryption'), /Not encrypted/)
+
+    await run('archive', 'stop')
+    for (const flags of [[], ['--keep', '1d'], ['--no-encryption'], ['--encrypt-to', recipient]]) {
+      const { exitCode, errors } = await run('archive', 'start', place, ...flags)
+      assert.equal(exitCode, 2)
+      assert.match(errors, /already holds an archive.*--keep.*--encrypt-to.*--no-encryption/)
+    }
+    assert.match(await start('--keep', '1d', '--encrypt-to', recipient), /for 1d[^]*Encrypted to/)
+    await run('archive', 'stop')
+    assert.match(await start('--keep', '2d', '--no-encryption'), /for 2d[^]*Not encrypted/)
   })
 })

@@ -174,12 +174,12 @@ export class ArchiveManager {
     const runtime = await this.#load()
     const checked =
       requested.length > 0 ? await runtime.checkRecipients(requested, current?.recipients) : undefined
-    const { location, folder, ...description } = await runtime.tryTarget(request.location, current, {
+    const { location, folder, ...description } = await runtime.tryTarget(request, current, {
       ...this.#deps,
       ...runtime,
     })
-    // Read again, because the keys may have changed while the target was being tested.
-    const before = this.#setting?.recipients ?? []
+    // Read again, because the keys may have changed while the target was being tested. A stop must not drop them.
+    const before = (this.#setting ?? current)?.recipients ?? []
     const keyChanges = this.#setting?.keyChanges
     const recipients = plaintext ? [] : (checked ?? before)
     const settings = { location, folder, lagMs, keepMs, recipients }

@@ -1,8 +1,12 @@
 import { isAbsolute, resolve, sep } from 'node:path'
 import { waitAtMost, timeOfDay } from '../../../common/clock.ts'
 import { diagnosisOf, InvalidArgumentError, UnavailableError } from '../../../common/errors.ts'
-import type { ArchiveStatus } from '../../../wire/recovery/archive.ts'
-import { type ArchiveSettings, newArchiveDirName } from '../../../wire/recovery/archive-and-standby.ts'
+import type { ArchiveStatus, SetArchiveRequest } from '../../../wire/recovery/archive.ts'
+import {
+  ARCHIVE_DIR_NAME,
+  type ArchiveSettings,
+  newArchiveDirName,
+} from '../../../wire/recovery/archive-and-standby.ts'
 import type { ObjectStore } from '../stores/object-store.ts'
 import type { ArchiverDeps } from './archiver.ts'
 
@@ -14,7 +18,7 @@ const PROBE_TIMEOUT_MS = 15_000
  * BalsaError.
  */
 export async function tryTarget(
-  target: string,
+  { location: target, keepMs, plaintext, recipients = [] }: SetArchiveRequest,
   current: ArchiveSettings | undefined,
   { author, clock, dataDir, openStore, replica }: ArchiverDeps & { readonly dataDir: string },
 ): Promise<Pick<ArchiveStatus, 'credentials' | 'endpoint' | 'folder' | 'location'>> {
@@ -36,15 +40,23 @@ export async function tryTarget(
     `${location} did not respond within ${PROBE_TIMEOUT_MS / 1000} s.`,
   )
   let description = { endpoint: '', credentials: '' }
-  const probed = probe(store, replica.randomBytes(8)).then(
-    async () => {
+  // A stop or a restore forgets the settings, and the defaults may protect less.
+  const usesDefaults = current === undefined && (keepMs === 0 || (!plaintext && recipients.length === 0))
+  let earlier: string | undefined
+  const probed = probe(store, replica.randomBytes(8))
+    .then(async () => {
+      if (usesDefaults) earlier = (await store.directories()).find((name) => ARCHIVE_DIR_NAME.test(name))
       problem = undefined
       description = (await store.describe?.().catch(() => undefined)) ?? description
-    },
-    (error: Error) => void (problem = error),
-  )
+    })
+    .catch((error: Error) => void (problem = error))
   await waitAtMost(clock, PROBE_TIMEOUT_MS, probed)
   controller.abort()
+  if (earlier !== undefined)
+    throw new InvalidArgumentError(
+      `${location} already holds an archive (${earlier}), whose settings do not carry over. ` +
+        'Specify the retention (--keep), and either public keys (--encrypt-to) or no encryption (--no-encryption).',
+    )
   if (problem === undefined)
     return {
       ...description,

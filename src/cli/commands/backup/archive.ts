@@ -63,7 +63,7 @@ function addStart(group: Command, invocation: Invocation): void {
     .addOption(durationOption('--keep <duration>', 'how long to retain changes (default: 30d)', 36_500))
     .addOption(encryptToOption())
     .addOption(
-      new Option('--no-encryption', 'stop encrypting (default: keep the current keys)').conflicts(
+      new Option('--no-encryption', "do not encrypt (default: keep a running archive's keys)").conflicts(
         'encryptTo',
       ),
     )
