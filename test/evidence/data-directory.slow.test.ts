@@ -89,6 +89,7 @@ const LOSSES = {
     fs.truncateSync(largestOf(location), fs.statSync(largestOf(location)).size >> 1),
 }
 const { 'is deleted': remove, 'loses its *.log to a cleaner': clean } = LOSSES
+const empty = (location: string) => filesOf(location, /\.log$/).forEach((it) => fs.truncateSync(it))
 
 async function assertServes(directory: string): Promise<void> {
   for (let start = 1; start <= 2; start++) assert.equal((await contentOf(directory)).state, whole.state)
@@ -424,6 +425,35 @@ describe('a data directory', needs('posix'), () => {
         await using client = new BalsaClient({ endpoints: [node.clientAddress] })
         assert.ok((await client.count({ prefix: 'key/' })) > 100)
       })
+
+    it('says when its last write was made, and how much of the log is missing', async () => {
+      const data = temporaryDirectory()
+      async function write(count: number): Promise<number> {
+        await using node = await startLiveNode({ data })
+        await using client = new BalsaClient({ endpoints: [node.clientAddress] })
+        for (let i = 1; i < count; i++) await client.put('key', 'value')
+        return (await client.put('key', 'value')).revision
+      }
+      const startedAt = Date.now()
+      const [kept, keptAt] = [await write(1), Date.now()]
+      await write(20)
+      for (const name of ['log', 'state-1']) empty(join(data, name))
+      const { loss } = (await salvage(await NodeDisk.open(data), N1.clock))!
+      const [, revision, time, batches] =
+        /revision (\d+) .* at about (\S+)\).* last (\d+) of/.exec(loss) ?? []
+      assert.equal(Number(revision), kept, loss)
+      assert.ok(Date.parse(time!) >= startedAt && Date.parse(time!) <= keptAt, loss)
+      assert.ok(Number(batches) >= 20, loss)
+
+      for (const [name, gap] of [
+        [names.recent, /reached at least entry \d+\. The mark shows no loss/],
+        ['mark', /acknowledged\. The mark is lost/],
+      ] as const) {
+        const disk = await NodeDisk.open(fresh())
+        remove(join(disk.path, name))
+        assert.match((await salvage(disk, N1.clock))!.loss, gap)
+      }
+    })
 
     it('keeps every entry if only its catalog or mark is lost', async () => {
       const intact = await load(fresh())

@@ -9,6 +9,7 @@ import type { Extent } from '../log/extents.ts'
 import { EXTENTS_KEY, STATE_KEY, stateIn } from '../log/log-records.ts'
 import { entriesOf } from '../log/log-suffix.ts'
 import { decodeExtents, labelOf, segmentName, segmentsIn } from '../log/segment-files.ts'
+import { Mark, type MarkContent } from '../log/mark.ts'
 import { SegmentReader } from '../log/segment-reader.ts'
 import { otherStates, stateNumberOf } from '../state/state-directories.ts'
 import { readVerdict } from '../verdict-file.ts'
@@ -32,30 +33,36 @@ export async function salvage(disk: Disk, clock: Clock): Promise<Salvage | undef
   const log = await findRemains(disk)
   const entriesAfter = (after: LogPosition): AsyncIterable<LogEntry[]> => untilDamage(disk, log, after)
   const doubts: string[] = []
-  let best: Omit<Salvage, 'loss'> | undefined
+  let best: Salvage | undefined
   for (const stateDirectory of await candidatesOf(disk, log?.state.stateDirectory)) {
     const machine = await orDamage(latestState(disk, clock, { stateDirectory, entriesAfter }))
     if (machine instanceof DamagedDataError)
       doubts.push(`${stateDirectory} is damaged, and may have had them.`)
     else if (machine.applied.index > (best?.last.index ?? 0)) {
       const { applied: last, archiveAndStandby, revision } = machine
-      best = { stateDirectory, entriesAfter, last, revision, archiveAndStandby }
+      const [span] = machine.readTimes({ revisions: [revision] }).spans
+      const time = span ? `written at about ${new Date(span.earliestMs).toISOString()}` : 'time unknown'
+      const loss =
+        `The data ends at revision ${revision} (entry ${last.index} of term ${last.term}, ${time}), and any later ` +
+        'writes are missing, even if they were acknowledged.'
+      best = { stateDirectory, entriesAfter, last, revision, archiveAndStandby, loss }
     }
   }
   const verdict = await readVerdict(disk)
   if (verdict !== undefined) doubts.push(`The directory had been rejected before: ${verdict.finding}`)
-  return best && { ...best, loss: describeLoss(best, doubts) }
+  if (best === undefined) return undefined
+  const gap = describeGap(best.last, log?.state, await Mark.read(disk))
+  return { ...best, loss: [best.loss, gap, ...doubts].join(' ') }
 }
 
-function describeLoss(
-  { last, revision }: Pick<Salvage, 'last' | 'revision'>,
-  doubts: readonly string[],
-): string {
-  return (
-    `The data ends at revision ${revision} (entry ${last.index} of term ${last.term}), and any later writes are ` +
-    'missing, even if they were acknowledged. ' +
-    (doubts.join(' ') || 'Normally those are at most the last five seconds before the node stopped.')
-  )
+/** Nothing limits the loss: a state whose write-ahead file was emptied passes for an intact, older one. */
+function describeGap(last: LogPosition, log: LogState | undefined, mark: MarkContent | undefined): string {
+  const { batchNumber = 0, lastIndex = 0 } = log ?? {}
+  const reach = lastIndex > last.index ? `The log had reached at least entry ${lastIndex}. ` : ''
+  if (mark === undefined) return `${reach}The mark is lost, so nothing shows where the log ended.`
+  const lost = mark.batchNumber - batchNumber
+  if (lost <= 0) return `${reach}The mark shows no loss at the end of the log.`
+  return `${reach}The mark shows that the log has lost its last ${lost} of ${mark.batchNumber} batches, each of which can have many writes.`
 }
 
 /** The log as its newest readable segment describes it. */
