@@ -66,8 +66,13 @@ export type DatabaseKind = 'absent' | 'used' | 'empty' | 'remains' | 'foreign'
 export interface ReadOptions {
   /** Returns only this record, so the database may be large. */
   readonly key?: Uint8Array
+  /** Reads only the tables that may have keys that start with this byte. */
+  readonly onlyPrefix?: number
   readonly pace?: Pace
 }
+
+/** How often to look for a record in the files of an open database, where it may be moving. */
+export const MAX_READ_ATTEMPTS = 3
 
 /** Called with the number of bytes about to be read. Resolves when they may be read. */
 export type Pace = (bytes: number) => Promise<void>

@@ -14,8 +14,10 @@ import {
   OlderCopyError,
   WrongDirectoryError,
 } from '../../src/common/errors.ts'
+import { LogRepair } from '../../src/replica/state/log-repair.ts'
 import { type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts'
 import { openFailure } from '../../src/storage/disk-failure.ts'
+import { LevelDatabase } from '../../src/storage/level-database.ts'
 import { Mark } from '../../src/storage/log/mark.ts'
 import { readCatalog } from '../../src/storage/log/segment-files.ts'
 import { NodeDisk } from '../../src/storage/node-disk.ts'
@@ -369,6 +371,38 @@ describe('a data directory', needs('posix'), () => {
           await directory.close()
         }
       })
+
+    for (const lose of [empty, clean])
+      it(`loses no write in a repair, if the state's *.log was ${lose === empty ? 'emptied' : 'deleted'} too`, async () => {
+        const loaded = await load(fresh())
+        const { directory, machine } = loaded
+        const { logStore, stateStore } = directory
+        await replay(loaded)
+        await checkpoint(loaded)
+        for (const name of [names.old, 'state-1']) lose(join(directory.path, name))
+        const repair = new LogRepair({
+          checkpointer: { isPaused: false, snapshot: () => stateStore.snapshot(machine.liveRows()) },
+          clock: N1.clock,
+          directory,
+          driver: () => ({ isStopped: false, compact: () => queueMicrotask(() => void logStore.append([])) }),
+          logger: { warn() {} },
+        })
+        const repaired = repair.guard(() => scrub(directory)).finally(() => directory.close())
+        await (lose === empty ? repaired : assert.rejects(repaired, /state-1.*is missing/))
+        await assertServes(directory.path)
+      })
+
+    it('finds that the files lack the checkpoint, if it cannot be rewritten', async (t) => {
+      const loaded = await load(fresh())
+      const { directory } = loaded
+      t.after(() => directory.close())
+      await replay(loaded)
+      await checkpoint(loaded)
+      t.mock.method(LevelDatabase.prototype, 'compactRange', async () => {})
+      await directory.stateStore.verifyFiles!(unpaced)
+      empty(join(directory.path, 'state-1'))
+      await assert.rejects(directory.stateStore.verifyFiles!(unpaced), /state-1 has lost its end/)
+    })
 
     it('replaces a damaged spare', async () => {
       const { directory } = await load(fresh())

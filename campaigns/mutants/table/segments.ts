@@ -173,6 +173,30 @@ export const SEGMENTS: readonly Mutant[] = [
     caughtBy: tests('evidence/running-node.slow'),
   },
   {
+    name: 'repair-trusts-memory',
+    mistake: "A repair trims the log to a checkpoint that the state's files no longer have",
+    edits: [
+      {
+        file: 'src/replica/state/log-repair.ts',
+        find: 'await stateStore.verifyFiles?.(pace)',
+        replace: 'void stateStore',
+      },
+    ],
+    caughtBy: tests('evidence/data-directory.slow'),
+  },
+  {
+    name: 'state-flush-is-trusted',
+    mistake: 'A scrub does not notice that the files of the state lack the checkpoint',
+    edits: [
+      {
+        file: 'src/storage/state/level-state-store.ts',
+        find: 'if (indexIn(rows.at(0)?.[1]) >= index) return',
+        replace: 'if (indexIn(rows.at(0)?.[1]) >= 0) return',
+      },
+    ],
+    caughtBy: tests('evidence/data-directory.slow'),
+  },
+  {
     name: 'trimmed-before-first-rotation',
     mistake:
       'The log is trimmed while it is still in log/, where a record before the boundary counts as damage',

@@ -6,10 +6,13 @@ import { verifyDatabase } from './verify.ts'
  * Returns the records of a closed database, in order, as a by-product of verifying its files. LevelDB has no read-only
  * mode: to open a database, it rewrites the write-ahead file as a table, which takes several syncs and as much space.
  */
-export async function readDatabase(directory: string, { key: only, pace }: ReadOptions = {}): Promise<Rows> {
+export async function readDatabase(
+  directory: string,
+  { key: only, ...options }: ReadOptions = {},
+): Promise<Rows> {
   const rows = new PackedRows()
   await verifyDatabase(directory, {
-    ...(pace && { pace }),
+    ...options,
     onChange(key, value, sequence) {
       if (only === undefined || key.equals(only)) rows.add(key, value, sequence)
     },

@@ -22,6 +22,8 @@ export interface VerifyOptions {
   readonly progress?: (bytes: number, totalBytes: number) => void
   /** Checks only the size of the tables whose keys all start with this byte. */
   readonly skipPrefix?: number | undefined
+  /** See `ReadOptions.onlyPrefix`. */
+  readonly onlyPrefix?: number
   /** Receives the contents, in any order, and possibly more than once. */
   readonly onChange?: ChangeListener
 }
@@ -52,12 +54,13 @@ const MAX_ATTEMPTS = 5
 export async function verifyDatabase(directory: string, options: VerifyOptions = {}): Promise<VerifyResult> {
   const verifier = new DatabaseVerifier(directory, options)
   const live = await verifier.live()
-  const { skipPrefix } = options
+  const { onlyPrefix: only, skipPrefix } = options
   const isSkipped = ({ smallest, largest }: TableEntry): boolean =>
     skipPrefix !== undefined && smallest[0] === skipPrefix && largest[0] === skipPrefix
   const tables: TableEntry[] = []
   await Promise.all(
     Array.from(live.tables.values(), async (table) => {
+      if (only !== undefined && (table.smallest[0]! > only || table.largest[0]! < only)) return
       if (!isSkipped(table) || !(await verifier.hasSize(table))) tables.push(table)
     }),
   )

@@ -3,9 +3,16 @@ import { type Clock, nextTurn } from '../../common/clock.ts'
 import type { StoredRows } from '../../kv/rows/loader.ts'
 import { BUCKET_ROWS, type LiveRows, type RowRanges } from '../../kv/rows/row-directory.ts'
 import type { CheckpointChanges, StateChange } from '../../kv/types.ts'
-import { BrokenInvariantError } from '../../common/errors.ts'
+import { BrokenInvariantError, DamagedDataError } from '../../common/errors.ts'
 import { assert } from '../../raft/assert.ts'
-import type { Database, DatabaseBatch, DatabaseOptions, Disk } from '../disk.ts'
+import { damaged, orDamage } from '../disk-failure.ts'
+import {
+  type Database,
+  type DatabaseBatch,
+  type DatabaseOptions,
+  type Disk,
+  MAX_READ_ATTEMPTS,
+} from '../disk.ts'
 import { openSnapshot, OpenSnapshots } from '../snapshot/reader.ts'
 import type { StateSnapshot } from '../snapshot/snapshot.ts'
 import { NewSummaries, RowSummaries, type SummarySettings, type NewSummary } from './row-summaries.ts'
@@ -79,7 +86,18 @@ export class LevelStateStore implements StateStore {
 
   async verifyFiles(pace: (bytes: number) => Promise<void>): Promise<void> {
     const { disk, name } = this.#options
-    await disk.verifyDatabase?.(name, { pace })
+    const indexIn = (meta: Uint8Array | undefined): number => (meta ? decodeMeta(meta).applied.index : 0)
+    const index = indexIn(this.get(META_KEY))
+    const damage = await orDamage(disk.verifyDatabase?.(name, { pace }))
+    // After a log cleaner, memory may have the only copy. Flushing first could start a merge that hides damage.
+    await this.#flushMemtable()
+    if (damage instanceof DamagedDataError) throw damage
+    // LevelDB reports no failed flush, and an emptied file passes for intact.
+    for (let attempt = 0; attempt < MAX_READ_ATTEMPTS; attempt++) {
+      const rows = await disk.readDatabase(name, { key: META_KEY, onlyPrefix: Prefix.Meta })
+      if (indexIn(rows.at(0)?.[1]) >= index) return
+    }
+    throw damaged(`${disk.path}/${name} has lost its end, with the checkpoint at entry ${index}`)
   }
 
   get(key: Uint8Array): Uint8Array | undefined {

@@ -45,8 +45,8 @@ export interface StateStore extends StateReader {
    */
   rowBytes?(): Promise<number>
   /**
-   * Verifies the store's files at a throttled rate. Rejects with DamagedDataError or DiskError. Absent if it has no
-   * files.
+   * Verifies the store's files at a throttled rate, and ensures that they have the last checkpoint. Rejects with
+   * DamagedDataError or DiskError. Absent if it has no files.
    */
   verifyFiles?(pace: (bytes: number) => Promise<void>): Promise<void>
   /**
