@@ -4,9 +4,6 @@ import { dirname, join, resolve } from 'node:path'
 /** The mode for files that other users must not read because they contain password hashes. */
 export const PRIVATE_FILE_MODE = 0o600
 
-/** LevelDB's files are readable by all, so their directory must keep others out. The umask decides about the group. */
-export const DATABASE_MODE = 0o770
-
 /** File systems create this directory at their root. */
 export const LOST_AND_FOUND = 'lost+found'
 
@@ -35,10 +32,19 @@ export function makePrivateDirectory(path: string): string | undefined {
 }
 
 /**
+ * The mode for a new database, whose files are readable by all. If the data directory keeps others out, its group may
+ * depend on their permissions further down.
+ */
+export function databaseModeIn(directory: string): number {
+  return statSync(directory).mode & OTHERS ? 0o770 : 0o777
+}
+
+/**
  * Denies other users access to the databases in a data directory, which a copy or an older release may have left open.
  * The directory itself keeps its mode: it may be the root of a volume, or have other files.
  */
 export function protectDatabases(directory: string): void {
+  if (databaseModeIn(directory) & OTHERS) return
   for (const name of readdirSync(directory).filter((each) => DATABASE_NAME.test(each))) {
     try {
       const stats = lstatSync(join(directory, name))

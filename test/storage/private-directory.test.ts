@@ -35,12 +35,20 @@ describe('a data directory', needs('posix'), () => {
     const umask = process.umask(0o002)
     t.after(() => process.umask(umask))
     const disk = await NodeDisk.open(temporaryDirectory())
+    chmodSync(disk.path, 0o755)
     const options = { createIfMissing: true, writeBufferSize: 65_536, cacheSize: 65_536 }
     await (await disk.openDatabase('state-1', options)).close()
     assert.equal(modeOf(join(disk.path, 'state-1')), 0o770)
     chmodSync(join(disk.path, 'state-1'), 0o775)
     await disk.copyDatabase('state-1', 'state-2')
     assert.equal(modeOf(join(disk.path, 'state-2')), 0o770)
+
+    // The directory's group need not be that of its databases.
+    chmodSync(disk.path, 0o750)
+    writeFileSync(join(disk.path, 'identity'), '')
+    await disk.copyDatabase('state-1', 'state-3')
+    await NodeDisk.open(disk.path)
+    assert.equal(modeOf(join(disk.path, 'state-3')), 0o775)
   })
 
   it("denies others access to a node's existing databases, and changes nothing else", async () => {
