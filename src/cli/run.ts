@@ -4,7 +4,7 @@ import { commandNameIn, expandAliases, normalizeArgs, placeAfter } from './comma
 import { type CliContext, type Invocation, writeRaw } from './context.ts'
 import { examplesOf, fullNameOf } from './examples.ts'
 import { ExitCode, explain, formatFailure } from './failure.ts'
-import { addGlobalOptions } from './global-options.ts'
+import { addGlobalOptions, checkVariables } from './global-options.ts'
 import { EXIT_CODES, HELP } from './help.ts'
 import { warn } from './mistakes.ts'
 import { checkUserCommand } from './user-command.ts'
@@ -36,6 +36,9 @@ export async function run(
     const checked = checkUserCommand(args, program)
     const words = normalizeArgs(checked.args, program)
     for (const warning of checked.warnings) await warn(context, warning)
+    // A node checks its own variables, and the shell did so when it started.
+    if (!['serve', 'init', 'completion'].includes(name!) && context.shellClient === undefined)
+      program.hook('preAction', (_, command) => checkVariables(command, context.env))
     await program.parseAsync(words, { from: 'user' })
     return invocation.exitCode
   } catch (error) {

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import { BalsaError, OutcomeUnknownError, UnavailableError } from '../common/errors.ts'
 import { isRunning } from '../health/missing-status.ts'
 import { type CliClient, writeRaw, type Invocation, writeResult, writeLines } from './context.ts'
-import { endpointsWarning, globalOptions, type GlobalOptions } from './global-options.ts'
+import { globalOptions, type GlobalOptions } from './global-options.ts'
 import type { EndedCall } from '../client/monitoring/hooks.ts'
 import type { Logger } from '../client/monitoring/reporter.ts'
 import type { ClusterStatus } from '../client/admin/status.ts'
@@ -47,8 +47,6 @@ export async function withClient(
   const { context } = invocation
   const options = globalOptions(command, context.env)
   const { endpoints, timeoutMs, tls, login, name } = options
-  const warning = options.json || context.shellClient ? undefined : endpointsWarning(command, context.env)
-  if (warning !== undefined) await writeLines(context.stderr, `balsa: ${warning}`)
   await checkPrefixes(command, context)
   const isRangeRead = command.name() === 'get' && command.getOptionValue('prefix') !== undefined
   const isBulk = isRangeRead || BULK_COMMANDS.has(command.name())

@@ -12,21 +12,6 @@ export function nearest(given: string, known: readonly string[]): string | undef
   return best ?? known.find((name) => normalize(name).length > 3 && target.startsWith(normalize(name)))
 }
 
-/** Names that other programs use for a setting. */
-const ALIASES: Readonly<Record<string, string>> = { BALSA_NAME: 'BALSA_ID', BALSA_NODE_NAME: 'BALSA_ID' }
-
-/**
- * Guesses the intended variable: one whose words all appear in `given`, such as `BALSA_ID` in `BALSA_NODE_ID`, or
- * else one with a similar name.
- */
-export function suggestVariable(given: string, known: readonly string[]): string | undefined {
-  const words = given.split('_')
-  const contained = known.filter((name) => name.split('_').every((word) => words.includes(word)))
-  const [longest] = contained.sort((a, b) => b.length - a.length)
-  const alias = ALIASES[given]
-  return longest ?? (alias !== undefined && known.includes(alias) ? alias : nearest(given, known))
-}
-
 /**
  * The Levenshtein distance: the number of substitutions, insertions and deletions that turn one string into the
  * other.

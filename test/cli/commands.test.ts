@@ -496,18 +496,16 @@ describe('unexpanded shell syntax', () => {
 describe('a misspelled environment variable', () => {
   const read = () => Promise.resolve({ revision: 9, entries: [entry('k', 'v')] })
 
-  it('is reported if the command would contact the wrong cluster', async () => {
+  it('stops a command, unless the setting is also given', async () => {
     const env = { BALSA_ENDPOINT: '10.0.0.1:7001', BALSA_LOCK_TOKEN: '7' }
-    const world = fakeWorld({ methods: { read }, env })
-    assert.equal(await world.run('get', 'k'), 0)
-    assert.match(
-      world.stderr.text,
-      /^balsa: BALSA_ENDPOINT is ignored: did you mean BALSA_ENDPOINTS\? .*7003\n$/,
-    )
+    for (const args of [['get', 'k'], ['get', 'k', '--json'], ['health'], ['backup', 'file'], ['shell']]) {
+      const world = fakeWorld({ methods: { read }, env })
+      assert.equal(await world.run(...args), 2)
+      assert.match(world.stderr.text, /BALSA_ENDPOINT is not a setting: did you mean BALSA_ENDPOINTS\?/)
+    }
     for (const [args, more] of [
-      [['--json'], {}],
       [['--endpoints', 'a:1'], {}],
-      [[], { BALSA_ENDPOINTS: 'a:1' }],
+      [['--token-file', 'a'], { BALSA_ENDPOINTS: 'a:1', BALSA_USERS: 'a' }],
     ] as const) {
       const clear = fakeWorld({ methods: { read }, env: { ...env, ...more } })
       assert.equal(await clear.run('get', 'k', ...args), 0)

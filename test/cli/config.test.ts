@@ -338,39 +338,13 @@ describe('node configuration', () => {
     assert.equal(lines.length, 5)
   })
 
-  it('warns only about environment variables that resemble a setting', () => {
-    const env = {
-      BALSA_HARTBEAT_MS: '5',
-      BALSA_SHARED: 'x',
-      BALSA_NODE: 'x',
-      BALSA_XYZZY: '1',
-      ELECTION_MS: '1',
-    }
-    const { config, warnings } = resolveConfig({ env })
-    assert.deepEqual(warnings, [
-      'environment variable BALSA_HARTBEAT_MS is not a setting: did you mean BALSA_HEARTBEAT_MS?',
-    ])
-    assert.equal(config.heartbeatMs, 100)
-  })
-
-  it('recognizes other names for a setting, unless that setting is also set', () => {
-    const meant = (name: string, more = {}): string[] =>
-      resolveConfig({ env: { [name]: 'x' }, ...more }).warnings.map((text) => text.replace(/.* mean /, ''))
-    for (const [name, setting] of Object.entries({
-      ...{ BALSA_NODE_ID: 'BALSA_ID', BALSA_NAME: 'BALSA_ID', BALSA_NODE_NAME: 'BALSA_ID' },
-      ...{ BALSA_DATA_DIR: 'BALSA_DATA', BALSA_PEER_LISTEN_ADDRESS: 'BALSA_PEER_LISTEN' },
-      ...{ BALSA_USER_NAME: 'BALSA_USER', BALSA_CONFIG_FILE: 'BALSA_CONFIG' },
-    })) {
-      assert.deepEqual(meant(name), [`${setting}?`])
-    }
-    const id = { id: 'n2' }
-    assert.deepEqual(meant('BALSA_NODE_ID', { flags: id }), [])
-    assert.deepEqual(meant('BALSA_NODE_ID', file(id)), [])
-    assert.deepEqual(resolveConfig({ env: { BALSA_NODE_ID: 'x', BALSA_ID: 'n2' } }).warnings, [])
-    for (const name of ['BALSA_LOCK_TOKEN', 'BALSA_KEY', 'BALSA_PORT_7001_TCP', 'BALSA_SERVICE_HOST'])
-      assert.deepEqual(meant(name), [])
-    // That variable is the cause of the problem.
-    const missing = problemsOf({ env: { BALSA_NODE_ID: 'n2', BALSA_PEERS: THREE } })
+  it('refuses a misspelled variable, unless its setting is also given', () => {
+    const [env, id] = [{ BALSA_NODE_ID: 'x' }, { id: 'n2' }]
+    for (const more of [{ flags: id }, file(id), { env: { ...env, BALSA_ID: 'n2' } }])
+      assert.deepEqual(resolveConfig({ env, ...more }).warnings, [])
+    resolveConfig({ env: { BALSA_CONFIG_FILE: 'x' }, ...file(id) })
+    // That variable is the cause of the other problem.
+    const missing = problemsOf({ env: { ...env, BALSA_PEERS: THREE } })
     assert.match(missing, /--id is missing[^]*BALSA_NODE_ID .* did you mean BALSA_ID\?/)
   })
 

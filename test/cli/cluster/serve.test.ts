@@ -6,7 +6,6 @@ import { DUPLICATE_SIGNAL_MS } from '../../../src/cli/signals.ts'
 import type { RunningNode } from '../../../src/server/node.ts'
 import { DamagedDataError, DiskFullError, type StopError } from '../../../src/common/errors.ts'
 import type { NodeConfig } from '../../../src/config/config.ts'
-import { IDENTITY_FILE } from '../../../src/storage/identity.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { fakeWorld, type FakeOptions } from '../support/fake-context.ts'
 
@@ -165,19 +164,10 @@ describe('balsa serve', () => {
     )
   })
 
-  it('does not create a new node n1 if BALSA_NODE_ID gives another name, but resumes an existing one', async () => {
-    const data = temporaryDirectory()
-    const env = { BALSA_NODE_ID: 'n2', BALSA_DATA: data }
-    const fresh = fakeWorld({ env })
-    assert.equal(await fresh.run('serve'), 2)
-    assert.match(fresh.stderr.text, /BALSA_NODE_ID is not a setting, .* as n1: set BALSA_ID/)
-
-    await writeFile(join(data, IDENTITY_FILE), '')
-    const old = fakeWorld({ env, startNode: fakeNode().startNode })
-    const exit = old.run('serve')
-    await old.stdout.waitFor(/did you mean BALSA_ID[^]*the node is up/)
-    old.signals.emit('SIGTERM')
-    assert.equal(await exit, 0)
+  it('does not start with a misspelled variable', async () => {
+    const world = fakeWorld({ env: { BALSA_JOINS: 'a:1' } })
+    assert.equal(await world.run('serve'), 2)
+    assert.match(world.stderr.text, /BALSA_JOINS is not a setting: did you mean BALSA_JOIN\?/)
   })
 
   it('does not start with limits that exceed the process heap', async () => {
@@ -218,11 +208,11 @@ describe('balsa serve', () => {
 
   it('logs configuration warnings', async () => {
     const node = fakeNode()
-    const world = fakeWorld({ startNode: node.startNode, env: { BALSA_PERS: 'a' } })
+    const world = fakeWorld({ startNode: node.startNode, env: { BALSA_CLUSTER_NAME: '"a"' } })
     const exit = world.run('serve')
     await world.stdout.waitFor(/the node is up/)
     world.signals.emit('SIGTERM')
     await exit
-    assert.match(world.stdout.text, /"level":40.*did you mean BALSA_PEERS\?/)
+    assert.match(world.stdout.text, /"level":40.*includes literal quotes/)
   })
 })

@@ -1,6 +1,4 @@
 // A node's settings, as the options of `balsa serve` and `balsa init`.
-import { existsSync } from 'node:fs'
-import { join } from 'node:path'
 import { type Command, Option } from 'commander'
 import { ConfigurationError } from '../../../common/errors.ts'
 import { parseJson } from '../../../common/json.ts'
@@ -14,7 +12,6 @@ import {
 import { flagOf, SETTING_KEYS, SETTINGS } from '../../../config/settings.ts'
 import { describeInvisible } from '../../../config/spelling.ts'
 import { environmentName } from '../../../config/variables.ts'
-import { IDENTITY_FILE } from '../../../storage/identity.ts'
 import type { CliContext } from '../../context.ts'
 import { readText } from '../../input/text-input.ts'
 
@@ -64,11 +61,7 @@ export async function configOf(command: Command, context: CliContext): Promise<R
   const { env, heapBytes } = context
   const file = await readConfigFile(options.config ?? (env.BALSA_CONFIG || undefined), context)
   const { bytes: memoryBytes, source: memorySource } = context.memoryLimit?.() ?? {}
-  const resolved = resolveConfig({ flags, env, file, heapBytes, memoryBytes, memorySource })
-  const { config, newNodeProblem } = resolved
-  if (newNodeProblem !== undefined && !existsSync(join(config.dataDir, IDENTITY_FILE)))
-    throw new ConfigurationError(newNodeProblem)
-  return resolved
+  return resolveConfig({ flags, env, file, heapBytes, memoryBytes, memorySource })
 }
 
 async function readConfigFile(

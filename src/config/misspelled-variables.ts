@@ -1,0 +1,67 @@
+import { flagOf, SETTING_KEYS } from './settings.ts'
+import { describeInvisible, nearest, withoutInvisible } from './spelling.ts'
+import { environmentName, legacyName, SHARED_FLAGS, type Environment } from './variables.ts'
+
+const LOGIN_FLAGS: readonly string[] = ['user', 'token', 'token-file']
+
+/** Variables that Balsa uses internally or sets for child commands. */
+const OWN_VARIABLE =
+  /^BALSA_(COMMAND_ID|EXECUTABLE|KEY|LOCAL_MANAGER|LOCK_TOKEN|NODE|REVISION|SAVED_NODE_OPTIONS|SHARED|TIME|TYPE)$/
+
+/** Kubernetes sets these for each service of a namespace, and also `NAME_PORT=tcp://…`. */
+const SERVICE_VARIABLE = /_SERVICE_(HOST|PORT)(_|$)|_PORT_\d+_(TCP|UDP|SCTP)(_|$)/
+
+/** Names that other programs use for a setting. */
+const ALIASES: Readonly<Record<string, string>> = { BALSA_NAME: 'BALSA_ID', BALSA_NODE_NAME: 'BALSA_ID' }
+
+/**
+ * Describes each unknown variable that resembles one of Balsa's. If the real setting is also given, the lookalike is
+ * assumed to belong to something else. A command leaves a node's settings to the node, because it cannot see which of
+ * them are given as flags or in a file.
+ *
+ * @param isGiven true for a flag whose value comes from somewhere other than a variable
+ */
+export function misspelledVariables(
+  env: Environment,
+  reader: 'server' | 'client',
+  isGiven: (flag: string) => boolean,
+): string[] {
+  const suspects = Object.keys(env).filter(
+    (name) => withoutInvisible(name).startsWith('BALSA_') && env[name] && !isOtherVariable(name, env[name]),
+  )
+  if (suspects.length === 0) return []
+  const ofClient = variablesOf(['endpoints', 'identity', ...LOGIN_FLAGS, ...SHARED_FLAGS], 'client')
+  const ofServer = variablesOf([...SETTING_KEYS.map(flagOf), 'config', ...LOGIN_FLAGS], 'server')
+  const [own, others] = reader === 'server' ? [ofServer, ofClient] : [ofClient, ofServer]
+  const known = [...own.keys(), ...others.keys()]
+  const isSet = (flag: string): boolean =>
+    isGiven(flag) || own.entries().some(([name, each]) => each === flag && env[name])
+  return suspects.flatMap((name) => {
+    const visible = withoutInvisible(name)
+    if (known.includes(name)) return []
+    if (own.has(visible))
+      return `the environment variable name ${visible} contains ${describeInvisible(name)}; remove it`
+    const intended = suggestVariable(visible, known) ?? ''
+    const flag = own.get(intended)
+    if (flag === undefined || (LOGIN_FLAGS.includes(flag) ? LOGIN_FLAGS : [flag]).some(isSet)) return []
+    return `environment variable ${name} is not a setting: did you mean ${intended}? Rename it, or unset it`
+  })
+}
+
+function isOtherVariable(name: string, value: string): boolean {
+  const isServiceUrl = name.endsWith('_PORT') && /^(tcp|udp|sctp):\/\//.test(value)
+  return isServiceUrl || SERVICE_VARIABLE.test(name) || OWN_VARIABLE.test(name)
+}
+
+/** Maps each variable to its flag. */
+function variablesOf(flags: readonly string[], reader: 'server' | 'client'): Map<string, string> {
+  const namesOf = (flag: string): string[] => [environmentName(flag, reader), legacyName(flag) ?? []].flat()
+  return new Map(flags.flatMap((flag) => namesOf(flag).map((name) => [name, flag] as const)))
+}
+
+/** A variable with a similar name, or else one whose words all appear in `given`, such as `BALSA_ID` in `BALSA_NODE_ID`. */
+function suggestVariable(given: string, known: readonly string[]): string | undefined {
+  const words = given.split('_')
+  const contained = known.filter((name) => name.split('_').every((word) => words.includes(word)))
+  return ALIASES[given] ?? nearest(given, known) ?? contained.sort((a, b) => b.length - a.length)[0]
+}
