@@ -37,7 +37,7 @@ export async function run(
     const words = normalizeArgs(checked.args, program)
     for (const warning of checked.warnings) await warn(context, warning)
     // A node checks its own variables, and the shell did so when it started.
-    if (!['serve', 'init', 'completion'].includes(name!) && context.shellClient === undefined)
+    if (!['serve', 'init', 'completion'].includes(name) && context.shellClient === undefined)
       program.hook('preAction', (_, command) => checkVariables(command, context.env))
     await program.parseAsync(words, { from: 'user' })
     return invocation.exitCode

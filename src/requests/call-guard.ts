@@ -1,12 +1,6 @@
 import { type Clock, timeOfDay } from '../common/clock.ts'
 import type { AccessControl } from '../kv/access/access-control.ts'
-import {
-  type CallerIdentity,
-  EXPIRED_TOKEN,
-  INVALID_TOKEN,
-  REVOKED_TOKEN,
-  unauthenticated,
-} from '../kv/access/identity.ts'
+import { type CallerIdentity, EXPIRED_TOKEN, REVOKED_TOKEN, unauthenticated } from '../kv/access/identity.ts'
 import type { RequiredPermissions } from '../kv/access/permissions.ts'
 import type { Replica } from '../replica/replica.ts'
 import type { Caller } from '../rpc/message-stream.ts'
@@ -27,7 +21,7 @@ export const CANCELED = refusal('ABORTED', 'the call was canceled')
 /**
  * Determines which refusals a running call survives. See "Open calls" in docs/access-reference.md.
  *
- * - `watch` survives a new password, and the expiry of a renewable token.
+ * - `watch` survives the expiry of a renewable token.
  * - `backup` survives any expiry: it cannot be resumed, and its content dates from its start.
  * - `strict` ends whenever a new call would be refused.
  */
@@ -116,16 +110,10 @@ export class CallGuard implements WatchGuard, Disposable {
     this.#checkedAgainst = undefined
   }
 
-  /**
-   * Refuses a deleted user right away. If the name is taken again, a later check would see only a new password. A
-   * snapshot skips entries, so the two cannot be told apart across one, and the client must log in again.
-   */
+  /** Refuses a deleted user right away, and for good: the name may be taken again before the next check. */
   usersChanged(before: AccessControl, after: AccessControl): void {
-    const previous = passwordOf(before, this.user)
-    if (previous === undefined) return
-    const current = passwordOf(after, this.user)
-    if (current === undefined) this.#refuse(unauthenticated(this.user))
-    else if (!isSame(previous, current)) this.#login = undefined
+    if (passwordOf(before, this.user) && !passwordOf(after, this.user))
+      this.#refuse(unauthenticated(this.user))
   }
 
   #check(): void {
@@ -163,8 +151,7 @@ export class CallGuard implements WatchGuard, Disposable {
   #authenticate(): CallerIdentity | Promise<CallerIdentity> {
     if (this.#isExpired && this.#policy !== 'backup') return EXPIRED_TOKEN
     // Hashing a password is slow, so it is repeated only if the result could end the call.
-    const isSettled =
-      this.#login !== undefined && !this.#hasToken && (this.#policy === 'watch' || !this.#hasNewPassword)
+    const isSettled = this.#login !== undefined && !this.#hasToken && !this.#hasNewPassword
     return isSettled ? this.user : this.#deps.callers.userOf(this.#caller)
   }
 
@@ -187,16 +174,9 @@ export class CallGuard implements WatchGuard, Disposable {
   }
 
   #survives(failure: CallerIdentity): boolean {
-    if (this.#login === undefined || failure === REVOKED_TOKEN) return false
-    switch (this.#policy) {
-      case 'watch':
-        if (failure === EXPIRED_TOKEN) return this.#login.expiresAtMs === Infinity
-        return failure === INVALID_TOKEN && this.#hasNewPassword
-      case 'backup':
-        return (failure === EXPIRED_TOKEN || this.#isExpired) && !this.#hasNewPassword
-      case 'strict':
-        return false
-    }
+    if (this.#login === undefined || failure === REVOKED_TOKEN || this.#hasNewPassword) return false
+    if (this.#policy === 'backup') return failure === EXPIRED_TOKEN || this.#isExpired
+    return this.#policy === 'watch' && failure === EXPIRED_TOKEN && this.#login.expiresAtMs === Infinity
   }
 
   get #hasToken(): boolean {

@@ -188,11 +188,14 @@ const COLUMNS: Readonly<Record<string, Column>> = {
     event: ({ user }) => change({ action: 'deleteUser', user }).then(() => addUser(user)),
     isFinal: true,
   },
-  'the password changes': { login: 'password', event: setPassword, survivors: ['watch', 'feed'] },
-  "the password of a token's user changes": {
-    login: 'token',
-    event: setPassword,
-    survivors: ['watch', 'feed'],
+  'the password changes': { login: 'password', event: setPassword },
+  "the password of a token's user changes": { login: 'token', event: setPassword },
+  'the password changes after an etcd token has expired': {
+    login: 'etcdToken',
+    event(subject) {
+      expire(subject)
+      return setPassword(subject)
+    },
   },
   'a token is revoked': { login: 'token', event: revoke },
   'an etcd token is revoked after it has expired': {

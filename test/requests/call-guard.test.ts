@@ -105,19 +105,17 @@ describe('a call guard', () => {
     }
   })
 
-  it('lets a watch keep an invalid token only if nothing but a new password can be the cause', () => {
+  it('ends a watch when the password changes, even one that has outlived its renewable token', () => {
     for (const isInSnapshot of [false, true])
-      for (const [passwords, isAllowed] of [
-        [['new'], true],
-        [['new', 'newer'], !isInSnapshot],
-        [['old'], false],
-        [[undefined, 'new'], false],
-      ] as const) {
+      for (const failure of [INVALID_TOKEN, EXPIRED_TOKEN]) {
         const node = new Fixture()
         const guard = node.open()
-        node.identity = INVALID_TOKEN
-        for (const password of passwords) node.change(password, { isInSnapshot })
-        assert.equal(guard.allows(), isAllowed, `${passwords.join()} ${isInSnapshot}`)
+        node.identity = EXPIRED_TOKEN
+        node.change('old', { isInSnapshot })
+        assert.ok(guard.allows())
+        node.identity = failure
+        node.change('new', { isInSnapshot })
+        assert.deepEqual([guard.allows(), guard.refusal, guard.mayReconnect], [false, failure.refusal, true])
       }
   })
 })

@@ -51,8 +51,7 @@ export class TokenCalls {
   /** True while a watch that has to end is still open. */
   get hasRevokedWatch(): boolean {
     return [...this.#watches.values()].some(
-      ({ seen, token: { issuerKey, revocations } }) =>
-        revocations.some(({ revision }) => revision < Infinity) || (issuerKey && seen?.keys.has(issuerKey)),
+      ({ seen, token }) => this.#model.endOf(token) || (token.issuerKey && seen?.keys.has(token.issuerKey)),
     )
   }
 
@@ -124,7 +123,7 @@ export class TokenCalls {
 
   #check({ node, seen, token }: OpenWatch, { error, events }: WatchResponse): void {
     const [world, model] = [this.#world, this.#model]
-    const { issuerKey, kind, revocations } = token
+    const { issuerKey, kind, password = Infinity, revocations } = token
     const call = `a watch at ${node} with ${this.#describe(token)}`
     const mayBeUnknown = kind === 'external' && model.wasIssuerLate
     if (
@@ -136,11 +135,10 @@ export class TokenCalls {
     const delivered = events.at(-1)?.entry.modRevision ?? 0
     if (delivered <= (model.enforcement?.revision ?? Infinity)) return
     const withdrawnAt = (issuerKey && seen!.keys.get(issuerKey)) ?? Infinity
-    const last = Math.min(withdrawnAt, ...revocations.map(({ revision }) => revision))
+    const replacedAt = model.replacedPasswords[password] ?? Infinity
+    const last = Math.min(withdrawnAt, replacedAt, ...revocations.map(({ revision }) => revision))
     if (delivered > last)
       world.broken('revocation', `${call} got revision ${delivered}, but ended at ${last}`)
-    else if (model.endOf(token) === 'setPassword')
-      world.countRequest('tokens: watches that outlived a password')
   }
 
   /**

@@ -40,8 +40,8 @@ export class TokenModel {
   readonly tokens: Token[] = []
   /** The user's password hashes, in log order. */
   readonly passwords: Uint8Array[] = []
-  /** The number of those whose replacement was acknowledged. */
-  replacedPasswords = 0
+  /** For each of those whose replacement was acknowledged, the latest revision at that time. */
+  readonly replacedPasswords: number[] = []
   /** Undefined while access control is off, and another object each time that it is turned on. */
   enforcement: { readonly revision: number } | undefined
   /** True if access control was on before the issuer was added, so that a lagging node may refuse its tokens. */
@@ -98,7 +98,7 @@ export class TokenModel {
   /** Names the acknowledged change that has ended one of Balsa's own tokens, if there is one. */
   endOf({ password = Infinity, revocations }: Token): string | undefined {
     const revocation = revocations.find(({ revision }) => revision < Infinity)
-    return revocation?.action ?? (password < this.replacedPasswords ? 'setPassword' : undefined)
+    return revocation?.action ?? (password < this.replacedPasswords.length ? 'setPassword' : undefined)
   }
 
   #add(token: Token): Token {

@@ -164,7 +164,7 @@ export class SimulatedTokens {
       .writeAsRoot({ type: 'rights', ...change })
       .then(async (result) => {
         if (result === undefined) return
-        model.replacedPasswords = Math.max(model.replacedPasswords, earlier)
+        while (model.replacedPasswords.length < earlier) model.replacedPasswords.push(world.ledger.revision)
         const token = await this.#calls.issue(world.leader ?? this.#anyNode())
         if (token !== undefined) this.#calls.watch(token, lagging ?? this.#anyNode())
       })

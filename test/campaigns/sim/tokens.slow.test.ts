@@ -26,7 +26,6 @@ describe('tokens in the swarm', () => {
       ...['revokeToken', 'withdrawTokenKey', 'setPassword', "the issuer's withdrawal"].map(
         (end) => `tokens: refusals after ${end}`,
       ),
-      'tokens: watches that outlived a password',
       'tokens: new leaders right after a revocation',
       'issuer: rotations with a new id',
       'issuer: rotations with the same id',
