@@ -91,11 +91,18 @@ describe('an empty argument of a command that deletes or grants', () => {
     'move a/ $UNSET',
     'role grant web read $UNSET',
     'role grant web read $UNSET $UNSET',
+    'role grant web read $UNSET --prefix',
+    'role grant web read $UNSET z',
     'role grant web read --prefix',
     'role grant web read a --all',
     'issuer bind idp --role web --claim-prefix sub=$UNSET',
     'issuer bind idp --role web --claim a=b --claim-prefix sub=$UNSET',
     'issuer bind idp --role web --claim branch=$UNSET',
+    'issuer bind idp --role web --claim-prefix sub=repo:$UNSET',
+    'quota set $UNSET --keys 100',
+    'quota set --keys 100',
+    'quota set --hex $UNSET\n --keys 100',
+    'quota set a/ --all --keys 100',
     'clients kill $UNSET',
   ]) {
     it(`changes nothing: ${line.trim()}`, async () => {
@@ -105,18 +112,17 @@ describe('an empty argument of a command that deletes or grants', () => {
     })
   }
 
-  for (const line of [
-    'role grant web read $UNSET --prefix',
-    'role grant web read $UNSET z',
-    'issuer bind idp --role web --claim a=b --claim branch=$UNSET',
-    'quota set $UNSET --keys 100',
-  ]) {
-    it(`causes a warning if a script may mean it: ${line}`, async () => {
-      const { exitCode, errors } = await runLine(line)
-      assert.equal(exitCode, 0)
-      assert.match(errors, /warning: .* is empty/)
-    })
-  }
+  it('causes a warning if it narrows a binding', async () => {
+    const { exitCode, errors } = await runLine('issuer bind idp --role web --claim a=b --claim branch=$UNSET')
+    assert.equal(exitCode, 0)
+    assert.match(errors, /warning: .* is empty/)
+  })
+
+  it('neither sets nor removes the quota on all keys', async () => {
+    assert.match((await runLine('quota set --all --keys 100')).text, /quota on all keys/)
+    assert.equal((await runLine('quota rm $UNSET')).exitCode, 2)
+    assert.match((await runLine('quota rm --all')).text, /Removed the quota on all keys/)
+  })
 
   it('is not needed to grant all keys', async () => {
     await runLine('role add admin')

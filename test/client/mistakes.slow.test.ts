@@ -287,7 +287,24 @@ describe('a call with a mistake', () => {
       await all.putMany({ a: '', b: '' })
       assert.deepEqual([await all.count({}), await all.count({ prefix: undefined } as never)], [2, 2])
       assert.equal((await all.deleteInBatches(range)).deleted, 2)
-      await client.changeAccessControl({ action: 'grantPermission', role: 'undefined', range, read: true })
     }
+  })
+
+  it('grants all keys only with { all: true }', async () => {
+    const grant = (range: object) =>
+      client.changeAccessControl({
+        action: 'grantPermission',
+        role: 'undefined',
+        range,
+        read: true,
+      })
+    for (const range of [
+      ...[{ prefix: '' }, { prefix: Buffer.alloc(0) }, { from: '' }, { from: undefined, to: 'z' }],
+      ...[{ all: false }, { all: true, prefix: 'a' }],
+    ])
+      await assert.rejects(grant(range), { code: 'INVALID_ARGUMENT' })
+    await grant({ all: true })
+    const { permissions } = (await client.accessControl()).roles.find(({ name }) => name === 'undefined')!
+    assert.ok(permissions.some(({ from, to }) => from.length === 0 && to === undefined))
   })
 })

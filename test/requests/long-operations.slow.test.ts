@@ -71,7 +71,7 @@ const REFUSING: Record<string, { error: RegExp; open: (t: TestContext) => Promis
     error: /quota/,
     async open() {
       const node = await filled()
-      await run(node, 'quota', 'set', '', '--keys', '1')
+      await run(node, 'quota', 'set', '--all', '--keys', '1')
       return node
     },
   },

@@ -53,7 +53,7 @@ export function addAuth(program: Command, invocation: Invocation): void {
         ? 'require authentication and enforce permissions'
         : 'allow all requests without authentication'
     const command = auth.command(action).description(description)
-    if (action === 'enable') command.option('--force', FORCE_HELP)
+    command.option('--force', action === 'enable' ? FORCE_HELP : 'do so even on a standby')
     setChangeAction(command, invocation, (_args, { force }) => ({ action, ...(force && { force }) }))
   }
   addTokenKeys(auth, invocation)
@@ -180,16 +180,7 @@ export function addRole(program: Command, invocation: Invocation): void {
       if (!ACCESS_MODES.includes(mode as AccessMode))
         throw new UsageError(`invalid permission "${mode}": expected one of ${ACCESS_MODES.join(', ')}`)
       const range = rangeOf(key, to, flags)
-      if (key === '' && flags.prefix)
-        await warn(
-          invocation.context,
-          'the prefix is empty, so this grants every key. If you mean that, use --all',
-        )
-      if (key === '' && to !== undefined)
-        await warn(
-          invocation.context,
-          `the start of the range is empty, so this grants every key before "${to}"`,
-        )
+      if (key === '') throw new UsageError('the key or prefix is empty: to grant every key, use --all')
       if (key !== undefined && /[/:]$/.test(key) && to === undefined && !flags.prefix)
         await warn(
           invocation.context,
@@ -273,8 +264,12 @@ function isInteractive(command: Command, { stdin, stdout, stderr, env }: CliCont
   return [stdin, stdout, stderr].every(({ isTTY }) => isTTY === true) && !globalOptions(command, env).json
 }
 
-function rangeOf(key: string | undefined, to: string | undefined, { prefix, all }: Flags): Range {
-  if (all && key === undefined && !prefix) return { prefix: '' }
+function rangeOf(
+  key: string | undefined,
+  to: string | undefined,
+  { prefix, all }: Flags,
+): Range | { all: true } {
+  if (all && key === undefined && !prefix) return { all }
   if (all || key === undefined) throw new UsageError('specify either a key, prefix or range, or --all')
   if (prefix && to !== undefined)
     throw new UsageError('specify either the end of the range or --prefix, not both')

@@ -22,15 +22,16 @@ import {
   notationOf,
 } from '../../input/values.ts'
 import { type Call, printResult, printTable, withClient } from '../../with-client.ts'
-import { warn } from '../../mistakes.ts'
 import { formatTable } from '../../output/columns.ts'
-
-const PREFIX_HELP = "key prefix, or '' for all keys"
 
 /** Usage above this fraction is highlighted. The alert uses the same threshold. */
 const WARNING_RATIO = 0.8
 
-interface SetFlags extends NotationFlags {
+interface PrefixFlags extends NotationFlags {
+  readonly all?: boolean
+}
+
+interface SetFlags extends PrefixFlags {
   readonly bytes?: number
   readonly keys?: number
   readonly logOnly?: boolean
@@ -41,16 +42,17 @@ export function addQuota(program: Command, invocation: Invocation): void {
   const quota = program.command('quota').description('limit the bytes and keys under a prefix')
   addNotationOptions(quota.command('set'))
     .description('set or replace the quota of a prefix')
-    .argument('<prefix>', PREFIX_HELP)
+    .argument('[prefix]', 'key prefix')
+    .option('--all', 'the quota that covers all keys')
     .option('--bytes <size>', 'maximum total size of the keys and their values, such as 1GiB', parseSize)
     .option('--keys <count>', 'maximum number of keys', parseCount)
     .option('--log-only', 'log writes over the quota instead of rejecting them')
-    .action((prefix: string, flags: SetFlags, command: Command) => {
+    .action((prefix: string | undefined, flags: SetFlags, command: Command) => {
       const { bytes: maxBytes = 0, keys: maxKeys = 0, logOnly } = flags
       if (maxBytes === 0 && maxKeys === 0) throw new UsageError('specify --bytes, --keys or both')
       const notation = notationOf(flags)
       const limit: Quota = {
-        prefix: decode(prefix, notation),
+        prefix: prefixOf(prefix, flags),
         maxBytes,
         maxKeys,
         mode: logOnly ? 'log' : 'enforce',
@@ -66,12 +68,19 @@ export function addQuota(program: Command, invocation: Invocation): void {
   addNotationOptions(quota.command('rm'))
     .alias('remove')
     .description('remove the quota of a prefix, keeping its keys')
-    .argument('<prefix>', PREFIX_HELP)
-    .action((prefix: string, flags: NotationFlags, command: Command) => {
+    .argument('[prefix]', 'key prefix')
+    .option('--all', 'the quota that covers all keys')
+    .action((prefix: string | undefined, flags: PrefixFlags, command: Command) => {
       const notation = notationOf(flags)
-      const bytes = decode(prefix, notation)
+      const bytes = prefixOf(prefix, flags)
       return withClient(command, invocation, (call) => remove(call, bytes, notation))
     })
+}
+
+function prefixOf(text: string | undefined, flags: PrefixFlags): Uint8Array {
+  const prefix = decode(text ?? '', notationOf(flags))
+  if (flags.all ? text === undefined : prefix.length > 0) return prefix
+  throw new UsageError('specify either a prefix that is not empty, or --all')
 }
 
 function parseSize(text: string): number {
@@ -80,8 +89,6 @@ function parseSize(text: string): number {
 
 async function set(call: Call, quota: Quota, notation: Notation): Promise<number> {
   await setLimit({ action: 'setQuota', quota }, call.options)
-  if (quota.prefix.length === 0 && !call.options.json)
-    await warn(call.invocation.context, 'the prefix is empty, so the quota covers all keys')
   // The quota is set, so a failure to read its usage must not fail the command.
   const listed = await listLimits(call.options).catch(() => undefined)
   const usage = listed?.quotas.find((each) => Buffer.compare(each.quota.prefix, quota.prefix) === 0)

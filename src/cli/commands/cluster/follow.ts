@@ -42,7 +42,7 @@ export function addFollow(program: Command, invocation: Invocation): void {
       if (promote && source !== undefined)
         throw new UsageError('specify either a source or --promote, not both')
       if (force && !promote) throw new UsageError('--force requires --promote')
-      if (source === '' || ((prefix !== undefined || recopy) && source === undefined))
+      if ((prefix !== undefined || recopy) && source === undefined)
         throw new UsageError('specify the address of the cluster to follow')
       await withClient(command, invocation, async (call) => {
         if (source === undefined && !promote) return showStatus(call)
