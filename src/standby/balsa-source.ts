@@ -27,6 +27,7 @@ export class BalsaSource implements Source {
   readonly #range: { readonly prefix: Uint8Array }
   readonly #clock: Clock
   readonly #bufferBytes: number
+  readonly #hasCredentials: boolean
   /** Set once the client has moved to a successor, which dates the revisions that it lacks by its own start. */
   #restored: RestoredError | undefined
 
@@ -37,7 +38,9 @@ export class BalsaSource implements Source {
     clock: Clock,
     quotas?: Source['quotas'],
     bufferBytes = Infinity,
+    hasCredentials = false,
   ) {
+    this.#hasCredentials = hasCredentials
     this.#bufferBytes = bufferBytes
     this.quotas = quotas
     this.#client = client
@@ -57,6 +60,10 @@ export class BalsaSource implements Source {
     await scan[Symbol.asyncIterator]().next()
     // An empty store is still at revision 0 if an early release created it.
     return { ...clusterOf(this.#client), revision: scan.revision ?? 1 }
+  }
+
+  async isProtected(): Promise<boolean> {
+    return this.#hasCredentials && (await this.#client.accessControl({ own: true })).enabled
   }
 
   async *entries(revision: number): AsyncIterable<KeyEntry> {

@@ -111,6 +111,16 @@ export class EtcdConnection {
     }
   }
 
+  /** Tries a login without a name. `AuthStatus` would append an entry to etcd's log, and etcd 3.4 lacks it. */
+  async requiresLogin(): Promise<boolean> {
+    try {
+      return (await this.#logIn({ user: '', password: '' })) !== undefined
+    } catch (error) {
+      if (error instanceof UnauthenticatedError) return true
+      throw error
+    }
+  }
+
   /** Fails all calls in flight. */
   close(): void {
     for (const call of this.#calls) call.cancel()
@@ -126,12 +136,12 @@ export class EtcdConnection {
   }
 
   #getToken(): Promise<string | undefined> {
-    return (this.#token ??= this.#logIn())
+    return (this.#token ??= this.#logIn(this.#login))
   }
 
-  async #logIn(): Promise<string | undefined> {
-    if (this.#login === undefined) return undefined
-    const request = { name: this.#login.user, password: this.#login.password }
+  async #logIn(login: SourceAccess['login']): Promise<string | undefined> {
+    if (login === undefined) return undefined
+    const request = { name: login.user, password: login.password }
     try {
       return (await this.#call<{ token: string }>('Auth.Authenticate', request, undefined, 'main')).token
     } catch (error) {

@@ -53,6 +53,10 @@ export class EtcdSource implements Source {
     return this.#headOf(await this.#member())
   }
 
+  async isProtected(): Promise<boolean> {
+    return (await this.#member()).requiresLogin()
+  }
+
   async *entries(revision: number): AsyncIterable<KeyEntry> {
     for await (const page of readAhead(this.#pages(revision))) yield* page
   }

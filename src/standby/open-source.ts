@@ -37,7 +37,7 @@ export async function openSource(
   const quotas = async () =>
     (await listLimits({ ...access, tls, timeoutMs: QUOTAS_TIMEOUT_MS })).quotas.map(({ quota }) => quota)
   const client = new BalsaClient({ ...access, name: 'balsa standby', waitForRateLimit: true })
-  return new BalsaSource(client, prefix, clock, quotas, memoryBytes)
+  return new BalsaSource(client, prefix, clock, quotas, memoryBytes, (access.login ?? cert) !== undefined)
 }
 
 function etcdAddressOf(endpoint: string): string {

@@ -21,6 +21,8 @@ export interface Head extends ClusterIds {
  */
 export interface Source {
   head(): Promise<Head>
+  /** True if the source has access control. It may be false if this node has no credentials, because reads then fail. */
+  isProtected(): Promise<boolean>
   /** All keys as of a revision, in order. */
   entries(revision: number): AsyncIterable<KeyEntry>
   /**

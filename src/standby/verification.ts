@@ -21,6 +21,14 @@ export class DivergedError extends InvalidArgumentError {
   }
 }
 
+/** Users and roles are not copied, so a standby without its own would serve a protected source's keys to anyone. */
+export async function assertStaysProtected(source: Source, { accessControl }: StateMachine): Promise<void> {
+  if (accessControl.enabled || !(await source.isProtected())) return
+  throw new InvalidArgumentError(
+    'the source has access control, and this cluster does not: add its users, then run `balsa auth enable`',
+  )
+}
+
 /** The ids of a standby's source, as of the last verification. */
 export function sourceIdsOf({ sourceId, sourceIdentity, sourceAncestors = [] }: StandbyState): ClusterIds {
   return withAncestors({ clusterId: sourceId, identity: sourceIdentity }, sourceAncestors)

@@ -76,9 +76,18 @@ describe('balsa follow etcd://', () => {
     await anybody.changeAccessControl({ action: 'grantRole', user: 'root', role: 'root' })
     await anybody.changeAccessControl({ action: 'enable' })
     await using there = new BalsaClient({ endpoints: [source.clientAddress], login })
-    await using here = new BalsaClient({ endpoints: [standby.clientAddress] })
+    await using here = new BalsaClient({ endpoints: [standby.clientAddress], login })
     const follow = (address = source.clientAddress) =>
-      balsa('follow', `etcd://${address}`, '--prefix', 'a/', '--endpoints', standby.clientAddress)
+      balsa(
+        'follow',
+        `etcd://${address}`,
+        '--prefix',
+        'a/',
+        '--endpoints',
+        standby.clientAddress,
+        '--user',
+        'root:sesame',
+      )
     const reaches = ({ revision }: { revision: number }) =>
       until(`revision ${revision}`, async () => {
         const { nodes } = await here.status()
@@ -108,6 +117,8 @@ describe('balsa follow etcd://', () => {
     assert.match((await follow('127.0.0.1')).errors, /invalid address/)
 
     const copied = await there.putMany(Array.from({ length: 100 }, (_, i) => [`a/${i}`, 'old'] as const))
+    await here.changeAccessControl({ action: 'addUser', ...login })
+    await here.changeAccessControl({ action: 'enable' })
     assert.equal((await follow()).exitCode, 0)
     await reaches(copied)
     await there.put('a/1', '', { ttlMs: 600_000 })

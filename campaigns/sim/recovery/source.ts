@@ -52,6 +52,7 @@ function asEtcdSource(source: Source): Source {
       const { clusterId, revision } = await source.head()
       return { clusterId, revision, ancestors: [] }
     },
+    isProtected: () => source.isProtected(),
     entries: (revision) => source.entries(revision),
     async *changesAfter(revision) {
       for await (const batch of source.changesAfter(revision))

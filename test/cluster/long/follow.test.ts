@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import type { BalsaClient, Entry } from '../../../src/index.ts'
+import { BalsaClient, type Entry } from '../../../src/index.ts'
 import { balsa } from '../../cli/support/balsa.ts'
 import { type Flags, TestCluster } from '../../support/cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
@@ -223,10 +223,19 @@ describe('a standby', { timeout: 240_000 }, () => {
     })
     await fails(follow(standby, source), /invalid user name or password.*--follow-user/s)
     await writeFile(file, 'sesame\n')
-    await succeeds(follow(standby, source))
+    await fails(follow(standby, source), /the source has access control/)
+    await succeeds(run(standby, 'user', 'add', 'root', 'pw'))
+    await succeeds(run(standby, 'auth', 'enable'))
+    await succeeds(
+      run(standby, 'follow', endpointsOf(source), '--prefix', PREFIX.prefix, '--user', 'root:pw'),
+    )
     await reaches(standby, last)
+    await using here = new BalsaClient({
+      endpoints: [endpointsOf(standby)],
+      login: { user: 'root', password: 'pw' },
+    })
     assert.deepEqual(
-      (await standby.client().leases()).map(({ ttlMs }) => ttlMs),
+      (await here.leases()).map(({ ttlMs }) => ttlMs),
       [600_000],
     )
     assert.doesNotMatch(standby.nodes[0]!.log, /sesame/)
