@@ -5,8 +5,10 @@ import { environmentName, legacyName, SHARED_FLAGS, type Environment } from './v
 const LOGIN_FLAGS: readonly string[] = ['user', 'token', 'token-file']
 
 /** Variables that Balsa uses internally or sets for child commands. */
-const OWN_VARIABLE =
-  /^BALSA_(COMMAND_ID|EXECUTABLE|KEY|LOCAL_MANAGER|LOCK_TOKEN|NODE|REVISION|SAVED_NODE_OPTIONS|SHARED|TIME|TYPE)$/
+const OWN_VARIABLES: readonly string[] = [
+  ...['BALSA_EXECUTABLE', 'BALSA_LOCAL_MANAGER', 'BALSA_NODE', 'BALSA_SAVED_NODE_OPTIONS', 'BALSA_SHARED'],
+  ...['BALSA_COMMAND_ID', 'BALSA_LOCK_TOKEN', 'BALSA_TYPE', 'BALSA_KEY', 'BALSA_REVISION', 'BALSA_TIME'],
+]
 
 /** Kubernetes sets these for each service of a namespace, and also `NAME_PORT=tcp://…`. */
 const SERVICE_VARIABLE = /_SERVICE_(HOST|PORT)(_|$)|_PORT_\d+_(TCP|UDP|SCTP)(_|$)/
@@ -50,7 +52,7 @@ export function misspelledVariables(
 
 function isOtherVariable(name: string, value: string): boolean {
   const isServiceUrl = name.endsWith('_PORT') && /^(tcp|udp|sctp):\/\//.test(value)
-  return isServiceUrl || SERVICE_VARIABLE.test(name) || OWN_VARIABLE.test(name)
+  return isServiceUrl || SERVICE_VARIABLE.test(name) || OWN_VARIABLES.includes(name)
 }
 
 /** Maps each variable to its flag. */
