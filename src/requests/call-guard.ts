@@ -110,17 +110,9 @@ export class CallGuard implements WatchGuard, Disposable {
     this.#checkedAgainst = undefined
   }
 
-  /** Refuses a deleted user right away, and for good: the name may be taken again before the next check. */
-  usersChanged(before: AccessControl, after: AccessControl): void {
-    if (passwordOf(before, this.user) && !passwordOf(after, this.user))
-      this.#refuse(unauthenticated(this.user))
-  }
-
   #check(): void {
     const { callers, clock, replica } = this.#deps
     const { accessControl } = replica
-    this.#monitor.followUsers()
-    if (this.refusal !== undefined) return
     this.#checkedAgainst = accessControl
     if (!accessControl.enabled) {
       this.#login = undefined
@@ -215,20 +207,18 @@ export class CallGuard implements WatchGuard, Disposable {
 
 /**
  * Creates a node's guards, and checks those of idle calls. A guard is monitored only once it has seen access control
- * on, so there is no timer or listener while that is off. `Watches` consults its guards when it is turned on.
+ * on, so there is no timer while that is off. `Watches` consults its guards when it is turned on.
  */
 export class CallGuards {
   readonly deps: CallGuardsDeps
   readonly #guards = new Set<CallGuard>()
   readonly #sweep: Task
   #keySets: readonly unknown[] = []
-  #accessControl: AccessControl
   #stop: (() => void) | undefined
 
   constructor(deps: CallGuardsDeps) {
     const { replica, scheduler } = deps
     this.deps = deps
-    this.#accessControl = replica.accessControl
     this.#sweep = new Task(scheduler, Priority.Response, () => this.#checkAll(), replica.events.onError)
   }
 
@@ -252,31 +242,16 @@ export class CallGuards {
     this.#stop = undefined
   }
 
-  /** Notifies the guards if a user may have been deleted. This runs after each entry, so only a snapshot skips changes. */
-  followUsers(): void {
-    const before = this.#accessControl
-    const after = this.deps.replica.accessControl
-    if (after === before) return
-    this.#accessControl = after
-    const hasSkipped = after.table.changes > before.table.changes + 1
-    if (hasSkipped || after.table.users.length < before.table.users.length)
-      for (const guard of this.#guards) guard.usersChanged(before, after)
-  }
-
   /** Returns a function that stops the monitoring. */
   #start(): () => void {
-    const { clock, keySets, replica } = this.deps
+    const { clock, keySets } = this.deps
     const tick = (): void => {
       timer = clock.after(SWEEP_MS, tick)
       this.#sweep.run()
     }
     let timer = clock.after(SWEEP_MS, tick)
-    const unsubscribe = replica.events.applied.observe(() => this.followUsers())
     this.#keySets = keySets()
-    return () => {
-      timer.cancel()
-      unsubscribe()
-    }
+    return () => timer.cancel()
   }
 
   *#checkAll(): Steps {

@@ -181,12 +181,10 @@ const COLUMNS: Readonly<Record<string, Column>> = {
   'the user is deleted': {
     login: 'password',
     event: ({ user }) => change({ action: 'deleteUser', user }),
-    isFinal: true,
   },
   'the user is deleted and created again': {
     login: 'token',
     event: ({ user }) => change({ action: 'deleteUser', user }).then(() => addUser(user)),
-    isFinal: true,
   },
   'the password changes': { login: 'password', event: setPassword },
   "the password of a token's user changes": { login: 'token', event: setPassword },

@@ -30,12 +30,10 @@ class Fixture {
     scheduler: new Scheduler(this.clock),
   })
 
-  /** @param password undefined to delete the user */
-  change(password: string | undefined, { isInSnapshot = false } = {}): void {
-    const users = password === undefined ? [] : [{ name: 'ann', password: Buffer.from(password), roles: [] }]
+  change(password: string): void {
+    const users = [{ name: 'ann', password: Buffer.from(password), roles: [] }]
     const changes = this.accessControl.table.changes + 1
     this.accessControl = new AccessControl({ enabled: true, users, roles: [], changes })
-    if (!isInSnapshot) for (const listener of this.events.applied.listeners as (() => void)[]) listener()
   }
 
   open(policy: GuardPolicy = 'watch'): CallGuard {
@@ -49,19 +47,15 @@ class Fixture {
 describe('a call guard', () => {
   it('costs nothing without access control, and authenticates once for many deliveries with it', async () => {
     const node = new Fixture()
-    const cost = (): number[] => [
-      node.authentications,
-      node.clock.timerCount,
-      node.events.applied.listeners.length,
-    ]
+    const cost = (): number[] => [node.authentications, node.clock.timerCount]
     assert.ok(node.guards.open({}, 'watch').allows())
-    assert.deepEqual(cost(), [0, 0, 0])
+    assert.deepEqual(cost(), [0, 0])
     const guard = node.open()
     await node.clock.advance(10 * SWEEP_MS)
     assert.ok(guard.allows())
-    assert.deepEqual(cost(), [1, 1, 1])
+    assert.deepEqual(cost(), [1, 1])
     guard.close()
-    assert.deepEqual(cost(), [1, 0, 0])
+    assert.deepEqual(cost(), [1, 0])
   })
 
   it("refuses a delivery when the token expires by the node's clock, and an idle call at the next sweep", async () => {
@@ -106,16 +100,15 @@ describe('a call guard', () => {
   })
 
   it('ends a watch when the password changes, even one that has outlived its renewable token', () => {
-    for (const isInSnapshot of [false, true])
-      for (const failure of [INVALID_TOKEN, EXPIRED_TOKEN]) {
-        const node = new Fixture()
-        const guard = node.open()
-        node.identity = EXPIRED_TOKEN
-        node.change('old', { isInSnapshot })
-        assert.ok(guard.allows())
-        node.identity = failure
-        node.change('new', { isInSnapshot })
-        assert.deepEqual([guard.allows(), guard.refusal, guard.mayReconnect], [false, failure.refusal, true])
-      }
+    for (const failure of [INVALID_TOKEN, EXPIRED_TOKEN]) {
+      const node = new Fixture()
+      const guard = node.open()
+      node.identity = EXPIRED_TOKEN
+      node.change('old')
+      assert.ok(guard.allows())
+      node.identity = failure
+      node.change('new')
+      assert.deepEqual([guard.allows(), guard.refusal, guard.mayReconnect], [false, failure.refusal, true])
+    }
   })
 })

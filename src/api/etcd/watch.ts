@@ -243,7 +243,7 @@ export class WatchStream implements IncomingListener {
     watcher.open(range, request.prev_kv, format)
   }
 
-  /** The stream outlives the deletion of its user, whose name may be given out again. */
+  /** The stream outlives a refusal of its credentials, which may become valid later. */
   #currentGuard(): CallGuard {
     if (this.#guard !== undefined && this.#guard.refusal === undefined) return this.#guard
     const guard = this.#deps.guards.open(this.#stream, 'watch')
