@@ -78,6 +78,8 @@ const KEYS: readonly Change[] = [
 const OPERATIONS: readonly Change[] = [
   ['quota set q --bytes 7KiB', 'quota ls --json', /7168/],
   ['quota set q --keys 777 --log-only', 'quota ls', /777.*log/],
+  ['quota set --all --keys 888', 'quota ls', /all keys.*888/],
+  ['quota rm --all', 'quota ls --json', /^(?!.*888)/],
   ['rate-limit set web --requests 777', 'rate-limit ls', /777/],
   ['rate-limit set web --bytes 7MiB --log-only', 'rate-limit ls', /7.00 MiB +log/],
   ['rate-limit rm web', 'rate-limit ls', /^No /],
@@ -158,6 +160,7 @@ const CALLS: readonly (readonly [line: string, calls: RegExp])[] = [
   ['members remove n1 --force', /"force":true/],
   ['members replace n1 --learner --force', /^(?!.*"voter").*"replace".*"force":true/],
   ['auth enable --force', /"force":true/],
+  ['auth disable --force', /"force":true/],
   ['user delete ada --force', /"force":true/],
   ['user revoke ada root --force', /"force":true/],
   ['user token --ttl 7s', /"ttlMs":7000/],

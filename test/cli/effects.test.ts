@@ -134,7 +134,7 @@ describe('a command that may not do what was meant', () => {
 
 describe('help', () => {
   it('is named by a usage error', async () => {
-    assert.match((await balsa('quota', 'set')).errors, /See `balsa help quota set` for usage/)
+    assert.match((await balsa('rate-limit', 'set')).errors, /See `balsa help rate-limit set` for usage/)
     assert.match((await balsa('del', '--frobnicate')).errors, /See `balsa help delete` for usage/)
     assert.match((await balsa('frobnicate')).errors, /See `balsa help` for usage/)
   })
