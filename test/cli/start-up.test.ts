@@ -63,7 +63,7 @@ describe('the bundle of `serve`', () => {
     )
     const [atStartup, forOtherCommands] = [
       ['./node', './open-telemetry'],
-      ['./backup', './client'],
+      ['./backup', './client', './misspelled-variables'],
     ]
     assert.deepEqual(
       new Set(imported.filter((path) => !isBuiltin(path) && !path.startsWith('../cli/commands/'))),
