@@ -36,8 +36,8 @@ const ROW_TIMEOUT_MS = 240_000
 const FIRST_PORT = 24_001
 const PORTS_PER_LANE = 500
 const MAX_PARALLEL = 12
-/** When its node fails, the dozens of clients in a row need a whole CPU. */
-const DEFAULT_PARALLEL = Math.min(4, availableParallelism())
+/** When its node fails, the dozens of clients in a row need two CPUs. With fewer, nodes miss their heartbeats. */
+const DEFAULT_PARALLEL = Math.min(4, Math.ceil(availableParallelism() / 2))
 
 interface Options {
   readonly systems: readonly System[]

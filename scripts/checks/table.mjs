@@ -147,9 +147,9 @@ export const CHECKS = [
   check('client', 'example-effects', 'examples that repeat or lose work after a fault', 'npm test -- test/example-effects --timeout 900'),
   check('client', 'released-examples', "changes in what the last release's examples do", campaign('released-examples'), { timeoutMinutes: 40 }),
   check('client', 'released-commands', 'changes in what commands do and cost', campaign('released-commands'), { timeoutMinutes: 50 }),
-  check('client', 'impairments', 'clients that one impaired node stops', campaign('impairments --systems balsa --parallel 2'), { needs: ['go', 'protoc', 'strace'], timeoutMinutes: 50 }),
+  check('client', 'impairments', 'clients that one impaired node stops', campaign('impairments --systems balsa'), { needs: ['go', 'protoc', 'strace'], timeoutMinutes: 50 }),
   check('client', 'stale-nodes', 'stock clients that stay at a stale node', campaign('stale-nodes --systems current --faults hung,cut-off'), { needs: ['go', 'strace'] }),
-  check('client', 'balancers', 'the same behind a load balancer', campaign('impairments --via tcp,nginx,haproxy --parallel 2'), { needs: ['go', 'nginx', 'haproxy', 'strace'], timeoutMinutes: 50 }),
+  check('client', 'balancers', 'the same behind a load balancer', campaign('impairments --via tcp,nginx,haproxy'), { needs: ['go', 'nginx', 'haproxy', 'strace'], timeoutMinutes: 50 }),
 
   check('load', 'slow-load', 'long operations and errors that stall a node', slowTests('slow-load')),
   check('load', 'aging', 'costs that grow with the age of a cluster', campaign('aging')),
