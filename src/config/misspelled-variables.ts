@@ -61,9 +61,9 @@ function variablesOf(flags: readonly string[], reader: 'server' | 'client'): Map
   return new Map(flags.flatMap((flag) => namesOf(flag).map((name) => [name, flag] as const)))
 }
 
-/** A variable with a similar name, or else one whose words all appear in `given`, such as `BALSA_ID` in `BALSA_NODE_ID`. */
+/** A variable with a similar name, apart from a first word such as `NODE`. Any other word makes it somebody else's. */
 function suggestVariable(given: string, known: readonly string[]): string | undefined {
-  const words = given.split('_')
-  const contained = known.filter((name) => name.split('_').every((word) => words.includes(word)))
-  return ALIASES[given] ?? nearest(given, known) ?? contained.sort((a, b) => b.length - a.length)[0]
+  if (/^BALSA_[UGP]ID$/.test(given)) return undefined
+  const stripped = given.replace(/^BALSA_(NODE|SERVER|CLIENT|CLUSTER|INITIAL)_/, 'BALSA_')
+  return ALIASES[given] ?? nearest(given, known) ?? known.find((name) => name === stripped)
 }

@@ -1,6 +1,7 @@
 import { BalsaError, GRPC_STATUS, InvalidArgumentError } from '../common/errors.ts'
+import { UNTRUSTED } from '../kv/access/identity.ts'
 import { ANY_USER } from '../kv/access/permissions.ts'
-import { isLocalCall, traceIn } from '../rpc/caller-headers.ts'
+import { isLocalCall, needsLogin, traceIn } from '../rpc/caller-headers.ts'
 import { accountOf, readBody, type PlainRequest, type PlainResponse } from '../rpc/plain-request.ts'
 import { status as grpcStatus } from '../rpc/status.ts'
 import type { Span, Tracer } from '../rpc/tracer.ts'
@@ -68,6 +69,8 @@ export function consoleHandler(deps: ConsoleDeps): ConsoleHandler {
       // The client decides how long its body takes, and may have lost access in the meantime.
       const caller = Object.assign(unknown, { user: await deps.admission.callers.userOf(unknown) })
       checkLogin(deps, name, caller.user)
+      if (needsLogin(caller) && !deps.replica.accessControl.enabled)
+        throw toError(UNTRUSTED, { write: false })
       const sentBytes = send(response, 200, await method(body, caller))
       deps.budget.hold(response, sentBytes)
       account?.bytes.take(sentBytes)

@@ -14,6 +14,8 @@ import type { WriteTag } from '../wire/log/write-tag.ts'
 export interface Pending<Result> {
   /** Undefined if the request has no user, or the cluster has no users. */
   readonly user?: CallerIdentity
+  /** See `Caller.needsLogin`. */
+  readonly needsLogin?: boolean
   /** The connection it arrived on. The replica shares its time and queues fairly between connections. */
   readonly connection?: number | string | undefined
   /** The client's address, for the audit log. */

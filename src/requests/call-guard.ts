@@ -1,8 +1,15 @@
 import { type Clock, timeOfDay } from '../common/clock.ts'
 import type { AccessControl } from '../kv/access/access-control.ts'
-import { type CallerIdentity, EXPIRED_TOKEN, REVOKED_TOKEN, unauthenticated } from '../kv/access/identity.ts'
+import {
+  type CallerIdentity,
+  EXPIRED_TOKEN,
+  REVOKED_TOKEN,
+  unauthenticated,
+  UNTRUSTED,
+} from '../kv/access/identity.ts'
 import type { RequiredPermissions } from '../kv/access/permissions.ts'
 import type { Replica } from '../replica/replica.ts'
+import { needsLogin } from '../rpc/caller-headers.ts'
 import type { Caller } from '../rpc/message-stream.ts'
 import { Priority, type Scheduler } from '../common/scheduler.ts'
 import { type Steps, Task } from '../watch/task.ts'
@@ -115,6 +122,7 @@ export class CallGuard implements WatchGuard, Disposable {
     const { accessControl } = replica
     this.#checkedAgainst = accessControl
     if (!accessControl.enabled) {
+      if (needsLogin(this.#caller)) return this.#refuse(UNTRUSTED)
       this.#login = undefined
       this.#monitor.remove(this)
       return this.#allow(Infinity)

@@ -133,6 +133,7 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
   body: Body
   readonly caller: Caller
   readonly account: ClientAccount | undefined
+  readonly needsLogin: boolean
   readonly tag: WriteTag | undefined
   readonly responder: Responder<Result>
   /** The request's id within its stream. */
@@ -177,6 +178,8 @@ export class Request<Body = unknown, Result = unknown> implements Pending<Result
     this.body = body
     this.caller = caller
     this.account = caller.account
+    // Like `needsLogin()`, which would be one more call for each request.
+    this.needsLogin = caller.needsLogin === true || caller.account?.needsLogin === true
     this.tag = caller.tag
     this.responder = responder
     this.id = id

@@ -9,7 +9,7 @@ import type { Callers } from './callers.ts'
 import { Forwarder, type ForwarderDeps } from './forwarder.ts'
 import { LargeRead, type LargeReadDeps } from './large-read.ts'
 import { type Completion, type Method, Request, type Responder, type RequestListener } from './request.ts'
-import type { CallerIdentity } from '../kv/access/identity.ts'
+import { type CallerIdentity, UNTRUSTED } from '../kv/access/identity.ts'
 import { type ErrorHandler, rethrow } from '../common/error-handler.ts'
 import { notApplied, STALE_NODE, tooBusy } from '../replica/refusals.ts'
 import { TakeoverQueue } from './takeover-queue.ts'
@@ -132,6 +132,7 @@ export class Router implements Completion {
       return this.#finish(request, notApplied())
     request.user = user
     observer.attempted(request)
+    if (request.needsLogin && !replica.machine.accessControl.enabled) return this.#finish(request, UNTRUSTED)
     request.leader = undefined
     request.outcomeInLog = undefined
     request.index = 0
@@ -158,6 +159,8 @@ export class Router implements Completion {
   succeeded<Result>(request: Request<unknown, Result>, result: Result): void {
     if (request.method.name === 'Get' && this.#deps.budget?.isTight === true) this.#pace(request)
     const { method, responder, budgetSlot } = request
+    if (method.kind === 'read' && request.needsLogin && !this.#deps.replica.machine.accessControl.enabled)
+      return this.#finish(request, UNTRUSTED)
     if (method.kind === 'read' && this.#hasUserChanged(request)) return this.#attempt(request)
     const error = responder.stream === undefined ? method.errorOf?.(result, request.body) : undefined
     if (error !== undefined) return this.#finish(request, error)

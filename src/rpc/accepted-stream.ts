@@ -18,7 +18,7 @@ import {
   sizeOf,
 } from './message-framing.ts'
 import { status } from './status.ts'
-import { authorizationIn } from './caller-headers.ts'
+import { NEEDS_LOGIN_HEADER, authorizationIn } from './caller-headers.ts'
 import { startTimer } from './timeouts.ts'
 import {
   RESPONSE_HEADERS,
@@ -110,6 +110,10 @@ export class AcceptedStream extends CountedCall implements IncomingStream, Strea
 
   get authorization(): string | undefined {
     return authorizationIn(this.context.headers)
+  }
+
+  get needsLogin(): boolean {
+    return this.context.headers.get(NEEDS_LOGIN_HEADER) !== undefined
   }
 
   get traceHeaders(): Headers {

@@ -11,6 +11,9 @@ const CALLER_HEADER = 'balsa-caller'
 /** That client's address. */
 export const CALLER_ADDRESS_HEADER = 'balsa-caller-address'
 
+/** See `Caller.needsLogin`. */
+export const NEEDS_LOGIN_HEADER = 'balsa-needs-login'
+
 const TAG_HEADER = 'balsa-write-tag'
 
 /**
@@ -44,16 +47,19 @@ export function traceIn(headers: Pick<Headers, 'get'>): TraceContext | undefined
  * Headers that identify the original caller to another node. Without them, the call would appear to be the node's
  * own.
  */
-export function callerHeaders(
-  { peerName = '', authorization, address }: Caller,
-  trace?: TraceContext,
-): Field[] {
+export function callerHeaders(caller: Caller, trace?: TraceContext): Field[] {
+  const { peerName = '', authorization, address } = caller
   const headers: Field[] = [[CALLER_HEADER, encodeURIComponent(peerName)]]
   if (authorization !== undefined) headers.push(['authorization', authorization])
   if (address !== undefined) headers.push([CALLER_ADDRESS_HEADER, address])
+  if (needsLogin(caller)) headers.push([NEEDS_LOGIN_HEADER, 'true'])
   if (trace !== undefined) headers.push(['traceparent', trace.traceparent])
   if (trace?.tracestate !== undefined) headers.push(['tracestate', trace.tracestate])
   return headers
+}
+
+export function needsLogin(caller: Caller): boolean {
+  return caller.needsLogin === true || caller.account?.needsLogin === true
 }
 
 /** The client on whose behalf a node forwarded a call. The headers must come from an authenticated node. */

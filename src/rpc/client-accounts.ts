@@ -31,6 +31,7 @@ export type AccountSocket = Pick<
 /** The clock and the timer that all accounts of a port share. */
 interface AccountHost {
   readonly clock: Pick<Clock, 'now'>
+  readonly isGated?: boolean
   /** Schedules calls of `mark`. */
   activate(account: ClientAccount): void
 }
@@ -68,8 +69,8 @@ export class ClientAccount {
   group: ClientAccount | undefined
   /** Undefined for a group. */
   readonly socket: AccountSocket | undefined
-  /** True if the client is on this machine, or has presented a valid certificate. */
-  readonly isTrusted: boolean
+  /** See `Caller.needsLogin`. */
+  readonly needsLogin: boolean
   /** When a call was last held, refused or ended for a reason that another node may not have. */
   unservedAt = -Infinity
   readonly #host: AccountHost
@@ -90,7 +91,11 @@ export class ClientAccount {
   ) {
     this.address = address
     this.socket = socket
-    this.isTrusted = socket !== undefined && (socket.authorized === true || isFromThisMachine(socket))
+    this.needsLogin =
+      host.isGated === true &&
+      socket !== undefined &&
+      socket.authorized !== true &&
+      !isFromThisMachine(socket)
     this.openedAt = openedAt
     this.#host = host
     this.#dismiss = dismiss
@@ -204,9 +209,10 @@ export class ClientAccounts {
   readonly #active = new Set<ClientAccount>()
   #timer: Timer | undefined
 
-  constructor(clock: Clock) {
+  /** @param isGated true if callers from other machines need a certificate or a login */
+  constructor(clock: Clock, isGated = false) {
     this.#clock = clock
-    this.#host = { clock, activate: (account) => this.#activate(account) }
+    this.#host = { clock, isGated, activate: (account) => this.#activate(account) }
   }
 
   /** The open connections, and the groups of closed ones. */

@@ -87,6 +87,11 @@ export interface Caller extends TracedCaller {
   readonly isNode?: boolean
   /** True if a unary call comes from a program on this machine. */
   readonly isLocal?: boolean
+  /**
+   * True if the client is on another machine and has no certificate, so it may be served only under access control. Set
+   * for a forwarded request. Otherwise its account knows: use `needsLogin()`.
+   */
+  readonly needsLogin?: boolean | undefined
   /** The unverified Authorization header (RFC 9110, section 11.6.2). */
   readonly authorization?: string | undefined
   /** The span of the etcd or console call that makes the request. Without one, the request gets its own. */

@@ -75,6 +75,7 @@ export interface UnaryContext {
   readonly tag?: Caller['tag']
   readonly isNode: boolean
   readonly isLocal: boolean
+  readonly needsLogin?: boolean
   readonly needsLeader: boolean
   readonly triesOtherNodes: boolean
   readonly trace: TraceContext | undefined
@@ -98,6 +99,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
   cancelled = false
   disconnected = false
   readonly #stream: CallStream
+  readonly needsLogin: boolean | undefined
   readonly #context: UnaryContext
   readonly #reader: MessageReader
   readonly #timer: NodeJS.Timeout | undefined
@@ -112,6 +114,7 @@ export class AcceptedCall extends CountedCall implements UnaryCall, StreamListen
     super(context.onError)
     this.#stream = stream
     this.#context = context
+    this.needsLogin = context.needsLogin
     this.address = context.address
     this.tag = context.tag
     this.account = context.account

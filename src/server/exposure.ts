@@ -44,7 +44,7 @@ export function assertKeepsItsCallers(
 ): void {
   if (!needsCallerGate(config) || !last.servedAnyCaller || last.hasAccessControl) return
   throw new ConfigurationError(
-    'An earlier release ran this node last, and served other machines without a certificate or a login. This one would ' +
+    'An earlier release has served other machines without a certificate or a login, and this node would ' +
       'refuse them. Set BALSA_INSECURE=on to finish the upgrade, and remove it once every application has one of the two. ' +
       'If they all have certificates already, set --tls-client-auth on instead.',
   )

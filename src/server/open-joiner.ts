@@ -29,7 +29,14 @@ export async function openJoiner(
   const anonymous = grpcConnector(credentials, undefined, undefined, stack)
   const clock = systemClock({ keepAlive: true })
   const hasIdentity = (): boolean => existsSync(join(config.dataDir, IDENTITY_FILE))
-  const joiner = new Joiner(config, { ...callRuntime(anonymous, clock), connector, hasIdentity, logger })
+  const hasLogin = login !== undefined
+  const joiner = new Joiner(config, {
+    ...callRuntime(anonymous, clock),
+    connector,
+    hasIdentity,
+    hasLogin,
+    logger,
+  })
   return {
     joiner,
     caller: () => ({

@@ -91,7 +91,7 @@ export async function openClientPort(
   const connections = new OpenConnections(rules, { clock, logger })
   const backlog = new NodeBacklog(config.responseBytes, clock)
   const pages = newPageServer()
-  const accounts = new ClientAccounts(clock)
+  const accounts = new ClientAccounts(clock, gate !== undefined)
   const server = new Server({
     accounts,
     connections,

@@ -47,6 +47,10 @@ describe('a misspelled variable', () => {
       BALSA_JOINS: '',
       BALSA_XYZZY: 'x',
       BALSA_URL: 'x',
+      BALSA_UID: '1000',
+      BALSA_BUILD_ID: 'x',
+      BALSA_ADMIN_TOKEN: 'x',
+      BALSA_SOURCE_ENDPOINTS: 'x',
       BALSA_VERSION: 'x',
       ELECTION_MS: '1',
     })

@@ -26,7 +26,7 @@ class Fixture {
   voters = IDS
   connected = ['n2', 'n3']
   /** The leader's history, and that of n1. */
-  history: Pick<MembersResponse, 'lineage' | 'configurationIndex' | 'isChanging'> = {}
+  history: Pick<MembersResponse, 'lineage' | 'configurationIndex' | 'isChanging' | 'hasCallerGate'> = {}
   own = { lineage: Lineage.NONE, configurationIndex: 0, isEmpty: true }
   /** Handles a request to change the members. */
   change: (action: string, endpoint: string) => void = () => {}
@@ -97,6 +97,15 @@ describe('Joiner', () => {
       fixture.clusterName = found
       assert.equal((await fixture.joiner.findCluster())?.clusterName, found)
     })
+
+  it('does not join a leader of 0.7.0 if it would refuse the callers that this one serves', async () => {
+    const exposed = { peers: undefined, listen: '10.0.0.1:7001' }
+    await assert.rejects(new Fixture(undefined, 'off', exposed).joiner.findCluster(), /BALSA_INSECURE=on/)
+    await new Fixture(undefined, 'off', { ...exposed, insecure: true }).joiner.findCluster()
+    const current = new Fixture(undefined, 'off', exposed)
+    current.history = { hasCallerGate: true }
+    await current.joiner.findCluster()
+  })
 
   it('refuses a cluster with another name, even the default one', async () => {
     const fixture = new Fixture(undefined, 'off', { clusterName: 'balsa', peers: undefined })

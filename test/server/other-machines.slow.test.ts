@@ -27,6 +27,7 @@ describe('a node that other machines can reach', needs(TWO_MACHINES), () => {
       `--dir=${certs}`,
       '--node=n1=10.0.0.1',
       '--node=n2=10.0.0.9',
+      '--node=n3=10.0.0.1',
       '--client=app',
     )
   })
@@ -34,9 +35,9 @@ describe('a node that other machines can reach', needs(TWO_MACHINES), () => {
   after(() => Promise.all([here.close(), there.close()]))
 
   function plain(id = 'n1') {
-    const host = id === 'n1' ? '10.0.0.1' : '10.0.0.9'
+    const [host, port] = [id === 'n2' ? '10.0.0.9' : '10.0.0.1', id === 'n3' ? 3 : 1]
     const data = join(temporaryDirectory(), id)
-    const ports = [`--listen=${host}:7001`, `--peer-listen=${host}:8001`]
+    const ports = [`--listen=${host}:700${port}`, `--peer-listen=${host}:800${port}`]
     return { data, flags: [`--id=${id}`, `--data=${data}`, ...ports, '--min-free-bytes=0'] }
   }
 
@@ -100,11 +101,9 @@ describe('a node that other machines can reach', needs(TWO_MACHINES), () => {
     await assert.rejects(there.balsa(...anonymous, 'get', 'a'), REFUSAL)
     await there.balsa(...anonymous, 'health')
     await there.balsa(...anonymous, 'status')
-    const [preload, script] = ['../../scripts/lib/preload.mjs', 'support/call-everything.ts'].map((path) =>
-      join(import.meta.dirname, path),
-    )
-    const served = await there.run(process.execPath, '--import', preload!, script!, '10.0.0.1:7001', ca)
-    assert.deepEqual(served.trim().split('\n').sort(), [
+    const caller = there.startScript('call-everything.ts', '10.0.0.1:7001', ca)
+    assert.equal(await caller.exitCode, 0, caller.output)
+    assert.deepEqual(caller.output.trim().split('\n').sort(), [
       '/balsa.v1.Cluster/Status',
       '/grpc.health.v1.Health/Check',
       '/health',
@@ -128,6 +127,20 @@ describe('a node that other machines can reach', needs(TWO_MACHINES), () => {
     assert.notEqual(await watch.exitCode, 0)
     assert.match(watch.output, REFUSAL)
     await assert.rejects(there.balsa(...root, 'get', 'a'), REFUSAL)
+  })
+
+  it('stores no write of a stranger that is in progress when access control is turned off', async () => {
+    await serve([...secure().flags, '--bootstrap'])
+    await says(here.start('serve', ...secure('n3').flags, '--join=10.0.0.1:7001'), /this node is now a voter/)
+    await here.balsa(...certified, 'user', 'add', 'root', 'secret')
+    await here.balsa(...certified, 'auth', 'enable')
+    const strangers = ['10.0.0.1:7001', '10.0.0.1:7003'].map((address) =>
+      there.startScript('write-anonymously.ts', address, ca),
+    )
+    for (const stranger of strangers) await says(stranger, /writing/)
+    await here.balsa(...root, 'auth', 'disable')
+    for (const stranger of strangers) assert.equal(await stranger.exitCode, 0, stranger.output)
+    assert.equal(await here.balsa(...certified, 'count', ''), '0\n')
   })
 
   it('lets a node join with its certificate, but not if that counts for nothing', async () => {

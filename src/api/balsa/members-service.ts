@@ -46,7 +46,7 @@ export function membersAtLeader(
         if (error !== undefined) return request.fail(error)
         const { index: configurationIndex, isChanging } = memberChanges
         const history = { lineage: replica.machine.lineage.encoded, configurationIndex, isChanging }
-        request.succeed({ ...cluster, ...history, members: memberChanges.list() })
+        request.succeed({ ...cluster, ...history, hasCallerGate: true, members: memberChanges.list() })
       })
     },
   }

@@ -39,6 +39,14 @@ export const THROTTLED_LOGIN = failedLogin(
   refusal('RESOURCE_EXHAUSTED', 'too many password checks in progress: try again later'),
 )
 
+/** For a caller who needs a login while access control is off. */
+export const UNTRUSTED: ErrorDetail = refusal(
+  'UNAUTHENTICATED',
+  "a caller from another machine needs a certificate from the node's --tls-ca, or a login. Logins need access " +
+    "control, which is off: run `balsa user add root` and `balsa auth enable` on a node's machine",
+  'CLIENT_CERTIFICATE_REQUIRED',
+)
+
 const FAILED_LOGINS = [INVALID_LOGIN, INVALID_TOKEN, EXPIRED_TOKEN, REVOKED_TOKEN, THROTTLED_LOGIN]
 
 /** In a log entry, these precede the message of a refusal that has no constant above. */

@@ -56,6 +56,8 @@ export interface MembersResponse {
   readonly configurationIndex?: number | undefined
   /** True while a change is in progress, which may still be lost. */
   readonly isChanging?: boolean | undefined
+  /** Absent if the leader runs 0.7.0, which demands nothing of callers from other machines. */
+  readonly hasCallerGate?: boolean | undefined
 }
 
 const CHANGE = message<MemberChangeRequest>({
@@ -89,4 +91,5 @@ export const membersResponse: Codec<MembersResponse> = message<MembersResponse>(
   lineage: [4, optional(bytes)],
   configurationIndex: [5, optional(uint)],
   isChanging: [6, optional(bool)],
+  hasCallerGate: [7, optional(bool)],
 })

@@ -71,6 +71,7 @@ export interface ClientRequest {
   readonly authorization?: string | undefined
   readonly connection?: number | undefined
   readonly address?: string | undefined
+  readonly needsLogin?: boolean | undefined
   /** Also only on `Raft.Forward`. It applies to later requests too, with their ids as sequence numbers. */
   readonly tag?: WriteTag | undefined
 }
@@ -130,6 +131,7 @@ const clientRequest = message<EncodedRequest>({
   connection: [10, unlessZero(uint)],
   address: [11, unlessZero(string)],
   tag: [12, optional(writeTag)],
+  needsLogin: [13, optional(bool)],
 })
 
 const clientHello = message<ClientHello>({

@@ -3,7 +3,8 @@ import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
 import { isInstalled, run } from '../../support/programs.ts'
 
-const MAIN = fileURLToPath(new URL('../../../dist/cli/main.js', import.meta.url))
+const pathOf = (file: string): string => fileURLToPath(new URL(file, import.meta.url))
+const MAIN = pathOf('../../../dist/cli/main.js')
 
 const OWN_NETWORK = ['--user', '--map-root-user', '--net']
 
@@ -53,7 +54,16 @@ export class Machine {
   }
 
   start(...args: string[]): Started {
-    const child = spawn('nsenter', [...this.enter, process.execPath, MAIN, ...args])
+    return this.#spawn(MAIN, ...args)
+  }
+
+  /** Starts a program in this directory. */
+  startScript(name: string, ...args: string[]): Started {
+    return this.#spawn('--import', pathOf('../../../scripts/lib/preload.mjs'), pathOf(name), ...args)
+  }
+
+  #spawn(...args: string[]): Started {
+    const child = spawn('nsenter', [...this.enter, process.execPath, ...args])
     const started = {
       child,
       exitCode: once(child, 'close').then(([code]) => code as number | null),

@@ -39,10 +39,19 @@ export class ExchangeStream implements IncomingListener {
    * @param onClosed called once, when the stream has ended
    */
   constructor(host: ExchangeHost, client: IncomingStream, forwarded: boolean, onClosed: () => void) {
-    const { account, address, connection, peerName, authorization } = client
+    const { account, address, connection, peerName, authorization, needsLogin } = client
     this.#host = host
     this.#client = client
-    this.#caller = { account, address, connection, peerName, authorization, forwarded, trace: undefined }
+    this.#caller = {
+      account,
+      address,
+      connection,
+      peerName,
+      authorization,
+      needsLogin,
+      forwarded,
+      trace: undefined,
+    }
     this.#onClosed = onClosed
     this.#responder = new FrameResponder(host, client, 'client', this)
     this.#gate = new StreamGate(host.admission, this.#caller, this.#responder)

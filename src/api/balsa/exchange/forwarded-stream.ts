@@ -27,7 +27,7 @@ export class ForwardedStream implements IncomingListener {
   }
 
   #callerOf(request: ClientRequest): Caller {
-    const { id, address, connection, peerName, authorization, trace } = request
+    const { id, address, connection, peerName, authorization, needsLogin, trace } = request
     const tag = (this.#tag = request.tag ?? this.#tag)
     // As with the headers of a forwarded call, only a node with a certificate is trusted to report its client's
     // certificate name.
@@ -37,6 +37,7 @@ export class ForwardedStream implements IncomingListener {
       connection: `${this.#node.connection}/${connection}`,
       peerName: (isCertified && peerName) || undefined,
       authorization,
+      needsLogin,
       forwarded: true,
       tag: tag && { term: tag.term, origin: tag.origin, sequence: id },
       trace,

@@ -10,6 +10,7 @@ export interface ExchangeHost {
   readonly id: NodeId
   readonly replica: Pick<
     Replica,
+    | 'machine'
     | 'applied'
     | 'cluster'
     | 'isLagging'

@@ -1,3 +1,4 @@
+import { needsLogin } from '../../../rpc/caller-headers.ts'
 import type { Caller } from '../../../rpc/message-stream.ts'
 import { decodeCommand } from '../../../wire/log/command.ts'
 import { type ClientRequest, isPing } from '../../../wire/exchange/frames.ts'
@@ -30,7 +31,8 @@ export function submit(
       if (body.type === 'command')
         return router.submit(methodOfWrite(command.operation), command, caller, responder, id, body.command)
       const user = host.admission.callers.userOf(caller)
-      if (user instanceof Promise) return responder.held(undefined, id)
+      const isUntrusted = needsLogin(caller) && !host.replica.machine.accessControl.enabled
+      if (user instanceof Promise || isUntrusted) return responder.held(undefined, id)
       return host.replica.store.hold(
         command,
         body.command,

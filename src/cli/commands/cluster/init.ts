@@ -43,7 +43,6 @@ async function createFounder(config: NodeConfig): Promise<string> {
     throw new ConfigurationError(
       `${id} is set up to join a cluster, so it needs no \`balsa init\`: just start it.`,
     )
-  // Settings that cannot start a node may be the wrong ones, and the directory keeps its name and members for good.
   assertNoPlainPort(config)
   checkPaths(config)
   const disk = await NodeDisk.open(config.dataDir)
