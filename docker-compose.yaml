@@ -25,6 +25,10 @@ x-node: &node
 x-environment: &environment
   BALSA_CLUSTER_NAME: compose
   BALSA_PEERS: n1=n1:8001,n2=n2:8001,n3=n3:8001
+  # Only for trying Balsa: the ports are published on 127.0.0.1 alone, and empty volumes become a new cluster.
+  # For production, see deploy/compose.
+  BALSA_INSECURE: 'on'
+  BALSA_BOOTSTRAP: 'on'
   # builtin (the default) or grpc-js.
   BALSA_PEER_TRANSPORT: ${BALSA_PEER_TRANSPORT:-}
   # The endpoints that the `balsa` CLI uses inside a container.

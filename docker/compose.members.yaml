@@ -38,6 +38,7 @@ services:
     environment:
       <<: *console
       BALSA_ID: n4
+      BALSA_INSECURE: 'on'
       BALSA_JOIN: 'n1:7001'
       BALSA_ADVERTISE: 'n4:7001'
       BALSA_PEER_ADVERTISE: 'n4:8001'
@@ -49,6 +50,7 @@ services:
     environment:
       <<: *console
       BALSA_ID: n5
+      BALSA_INSECURE: 'on'
       BALSA_JOIN: 'n1:7001'
       BALSA_ADVERTISE: 'n5:7001'
       BALSA_PEER_ADVERTISE: 'n5:8001'
@@ -60,6 +62,7 @@ services:
     environment:
       <<: *console
       BALSA_ID: n6
+      BALSA_INSECURE: 'on'
       BALSA_JOIN: 'n4:7001'
       BALSA_ADVERTISE: 'n6:7001'
       BALSA_PEER_ADVERTISE: 'n6:8001'

@@ -5,6 +5,7 @@
 #   node dist/cli/main.js status --tls-ca certs/ca.crt --tls-cert certs/client-root.crt --tls-key certs/client-root.key
 
 x-tls: &tls
+  BALSA_INSECURE: 'off'
   BALSA_SERVER_TLS_CA: /certs/ca.crt
   BALSA_SERVER_TLS_CRL: /certs/ca.crl
   BALSA_SERVER_TLS_CLIENT_AUTH: 'on'

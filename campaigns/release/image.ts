@@ -37,7 +37,8 @@ export async function useImage(): Promise<void> {
   await docker('image', 'rm', '--force', tag)
   await docker('load', '--input', join(RELEASE, readdirSync(RELEASE).find(isImage)!))
   const serve = ['serve', '--advertise', '127.0.0.1:7001', '--peer-advertise', '127.0.0.1:8001']
-  const id = (await docker('run', '--detach', '--pull=never', '--network=none', tag, ...serve)).trim()
+  const options = ['--pull=never', '--network=none', '--env=BALSA_INSECURE=on', '--env=BALSA_BOOTSTRAP=on']
+  const id = (await docker('run', '--detach', ...options, tag, ...serve)).trim()
   try {
     const balsa = (...args: string[]) => docker('exec', id, 'balsa', ...args)
     await statusWhen(balsa, () => true).catch(async () =>

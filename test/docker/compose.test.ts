@@ -62,6 +62,8 @@ describe('three containers', () => {
       '--read-only',
       '--cap-drop=ALL',
       '--network=none',
+      '--env=BALSA_INSECURE=on',
+      '--env=BALSA_BOOTSTRAP=on',
       '--entrypoint=env',
     ]
     const command = ['--unset=HOME', 'balsa', 'serve', '--peer-advertise=127.0.0.1:8001']
@@ -73,6 +75,16 @@ describe('three containers', () => {
     } finally {
       await cluster.docker('rm', '--force', '--volumes', container)
     }
+  })
+
+  it('have an image that by itself neither serves without TLS nor founds a cluster', async () => {
+    const image = (await cluster.docker('inspect', '--format={{.Image}}', 'balsa-n1-1')).trim()
+    const serve = ['run', '--rm', '--network=none', image, 'serve', '--peer-advertise=127.0.0.1:8001']
+    await assert.rejects(cluster.docker(...serve), { code: 2, stderr: /--insecure/ })
+    await assert.rejects(cluster.docker(...serve.toSpliced(1, 0, '--env=BALSA_INSECURE=on')), {
+      code: 2,
+      stderr: /balsa init/,
+    })
   })
 
   it('have an image whose hints name its own command', async () => {
