@@ -69,6 +69,7 @@ export async function previousPackage(tree: string): Promise<string> {
     join(contents, 'usr/lib/systemd/system/balsa.service'),
     unit.replace(/(?<=^ExecStart=).*(?= serve)/m, '/usr/bin/balsa'),
   )
+  cpSync(join(tree, 'deploy/systemd/node.json'), join(contents, 'usr/share/balsa/node.json'))
   writeFileSync(join(contents, 'usr/bin/balsa'), PREVIOUS_COMMAND)
   // The tilde sorts it before this build, even while that has the same version.
   return buildPackage(contents, `${PREVIOUS.debianVersion}~`)

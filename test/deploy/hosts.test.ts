@@ -9,18 +9,26 @@ import {
   NotReadyError,
   OlderCopyError,
 } from '../../src/common/errors.ts'
-import { resolveConfig } from '../../src/config/config.ts'
+import { type NodeConfig, resolveConfig } from '../../src/config/config.ts'
 import { readText, readYaml } from './support/manifests.ts'
+
+type Variables = Record<string, string>
+
+function assertSecure({ bootstrap, insecure, peerTlsCert, tlsCa, tlsCert }: NodeConfig): void {
+  assert.ok(tlsCert && tlsCa && peerTlsCert)
+  assert.ok(!insecure && !bootstrap)
+}
 
 describe('deploy/systemd', () => {
   const unit = readText('deploy/systemd/balsa.service')
   const valueOf = (key: string) => new RegExp(`^${key}=(.*)$`, 'm').exec(unit)?.[1]
 
-  it('has a valid example configuration, with a directory that the unit can write to', () => {
+  it('has a secure example configuration, with a directory that the unit can write to', () => {
     const path = 'deploy/systemd/node.json'
     const content: unknown = JSON.parse(readText(path))
     const { config, warnings } = resolveConfig({ file: { path, content } })
     assert.deepEqual(warnings, [])
+    assertSecure(config)
     assert.equal(config.peers.get(config.id), config.peerAdvertise)
     assert.equal(config.dataDir, `/var/lib/${valueOf('StateDirectory')}`)
   })
@@ -89,19 +97,44 @@ describe('deploy/compose', () => {
     ]),
   ) as Record<string, string>
 
-  it('produces a valid configuration from its example', () => {
+  /** Substitutes as Compose does, starting with the innermost variables. */
+  const fill = (text: string, env: Variables): string => {
+    const filled = text.replaceAll(
+      /\$\{(\w+)(?::([-?+])([^${}]*))?\}/g,
+      (_, name: string, kind?: string, rest?: string) => {
+        if (kind === '+') return env[name] ? rest! : ''
+        if (kind === '?') assert.ok(env[name], `${name} is required`)
+        return env[name] ?? rest ?? ''
+      },
+    )
+    return filled === text ? text : fill(filled, env)
+  }
+  const resolve = (env: Variables) => {
     const filled = Object.entries(compose.services.node.environment).map(([key, text]) => [
       key,
-      text.replaceAll(/\$\{(\w+)(?::([-?])([^}]*))?\}/g, (_, name: string, kind?: string, rest?: string) => {
-        const value = example[name] ?? (kind === '-' ? rest : undefined)
-        assert.ok(value !== undefined, `${name} is missing in env.example`)
-        return value
-      }),
+      fill(text, env),
     ])
-    const { config, warnings } = resolveConfig({ env: Object.fromEntries(filled) as Record<string, string> })
+    return resolveConfig({ env: Object.fromEntries(filled) as Variables })
+  }
+
+  it('produces a secure configuration from its example', () => {
+    const { config, warnings } = resolve(example)
     assert.deepEqual(warnings, [])
+    assertSecure(config)
     assert.equal(config.id, 'n1')
     assert.equal(config.listen, '10.0.0.1:7001')
     assert.equal(config.peers.get('n1'), config.peerAdvertise)
+  })
+
+  it('requires the mode, and keeps an installation without certificates as it is', () => {
+    const earlier = { ...example, BALSA_CERTS: '', BALSA_INSECURE: '' }
+    assert.throws(() => resolve(earlier), /BALSA_INSECURE is required/)
+    const { config, warnings } = resolve({ ...earlier, BALSA_INSECURE: 'on' })
+    assert.deepEqual(warnings, [])
+    assert.deepEqual(
+      [config.tlsCert, config.peerTlsCert, config.healthListen],
+      [undefined, undefined, undefined],
+    )
+    assert.ok(config.insecure && !config.bootstrap)
   })
 })
