@@ -5,6 +5,7 @@ import type { NodeConfig } from '../../../config/config.ts'
 import { assertNoPlainPort } from '../../../server/exposure.ts'
 import { checkPaths } from '../../../server/paths.ts'
 import { openDataDirectory } from '../../../storage/data-directory.ts'
+import { nonRootOwnerOf, transferOwnership } from '../../../storage/directory-owner.ts'
 import { IDENTITY_FILE } from '../../../storage/identity.ts'
 import { NodeDisk } from '../../../storage/node-disk.ts'
 import { type Invocation, writeResult } from '../../context.ts'
@@ -51,5 +52,7 @@ async function createFounder(config: NodeConfig): Promise<string> {
   const identity = { nodeId: id, clusterName, members: [...peers.keys()] }
   const directory = await openDataDirectory(disk, { ...identity, clock: systemClock({ keepAlive: true }) })
   await directory.close()
+  // systemd changes the owner of a service's files only if the directory itself has another one.
+  transferOwnership(nonRootOwnerOf(disk.path), disk.path)
   return disk.path
 }
