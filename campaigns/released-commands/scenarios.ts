@@ -33,6 +33,7 @@ export interface Scenario {
 
 /** The commands that no scenario runs, with the reason. */
 export const EXCLUDED: Readonly<Record<string, string>> = {
+  init: 'is not in the previous release',
   serve: 'runs until it is stopped; it is the node of every scenario',
   'cluster start': 'runs its own nodes until it is stopped, and is no client of ours',
   'cluster add': 'needs the nodes of `cluster start`',

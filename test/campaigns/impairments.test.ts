@@ -27,6 +27,7 @@ describe('the table of impairments', () => {
     assert.deepEqual(
       Object.keys(COMMANDS).filter((name) => !covered.has(name)),
       [
+        'init',
         'serve',
         'cluster',
         'certs',

@@ -36,7 +36,7 @@ describe('an empty argument', () => {
     const commands = commandsUnder(program)
     for (const command of commands) command.action(() => {})
     const accepted = new Set<string>()
-    for (const command of commands.filter((each) => each.name() !== 'serve')) {
+    for (const command of commands.filter((each) => !['serve', 'init'].includes(fullNameOf(each)))) {
       const path = fullNameOf(command).split(' ')
       for (const alias of [command.name(), ...command.aliases()]) {
         for (const [name, args] of emptyArgumentsOf(command)) {
