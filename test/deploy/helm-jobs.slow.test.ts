@@ -1,8 +1,12 @@
 import assert from 'node:assert/strict'
+import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
+import type { StatefulSet } from 'kubernetes-types/apps/v1.js'
 import { balsaOk } from '../cli/support/balsa.ts'
+import { startLiveNode } from '../support/live-cluster.ts'
 import { needs, program } from '../support/needs.ts'
+import { find, render } from './support/chart.ts'
 import { expect, finish, RECOVER, Release } from './support/release.ts'
 
 describe("the chart's maintenance jobs", needs(program('helm')), () => {
@@ -18,6 +22,23 @@ describe("the chart's maintenance jobs", needs(program('helm')), () => {
     await finish(release.request({ task: 'restore', source }))
     await release.start('balsa-0')
     assert.deepEqual(await release.write('balsa-0', 'new'), ['new', 'old'])
+  })
+
+  it('leave a cluster that an empty pod joins, although a restore changes its name', async () => {
+    await using release = await Release.create('balsa-0')
+    const source = join(release.dir, 'backup')
+    for (const task of [{ task: 'restore', source }, { task: 'restore', source, id: 2 }, RECOVER]) {
+      rmSync(source, { force: true })
+      await balsaOk('backup', source, '--data', release.path('balsa-0', 'balsa'))
+      await finish(release.request(task))
+      await release.start('balsa-0')
+      await release.write('balsa-0', 'new')
+    }
+    const { env } = find<StatefulSet>(render(), 'StatefulSet', 'balsa').spec!.template.spec!.containers[0]!
+    const clusterName = env!.find(({ name }) => name === 'BALSA_CLUSTER_NAME')!.value!
+    await using leader = await release.node('balsa-0')
+    const settings = { id: 'balsa-1', join: leader.clientAddress, clusterName, minFreeBytes: '0' }
+    await using _joined = await startLiveNode(settings)
   })
 
   it('take effect once, however often the job runs', async () => {

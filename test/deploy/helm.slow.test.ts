@@ -30,6 +30,7 @@ const OFFLINE = { founders: 3, bootstrap: false, auth: { enabled: true, existing
 
 const EVERYTHING = {
   readReplicas: 2,
+  insecure: false,
   tls: { enabled: true, clientAuth: true },
   auth: { enabled: true },
   archive: {
@@ -156,6 +157,18 @@ describe('the Helm chart', needs(program('helm')), () => {
     const addresses = nodes.flatMap((it) => [it.advertise, it.peerAdvertise, ...it.join!.split(',')])
     for (const address of [...addresses, 'balsa', 'balsa.prod.svc', 'balsa-read.prod.svc'])
       assert.ok(certificate.checkHost(address.split(':')[0]!), address)
+  })
+
+  it('gives the certificate to every container that calls a node, because access control starts off', () => {
+    const manifests = render({ insecure: false, tls: { enabled: true }, auth: { enabled: true } })
+    const containers = podsOf(manifests).flatMap(({ pod }) => [
+      ...(pod.initContainers ?? []),
+      ...pod.containers,
+    ])
+    for (const { env, volumeMounts } of containers) {
+      assert.equal(env!.find(({ name }) => name === 'BALSA_CLIENT_TLS_CERT')?.value, '/tls/tls.crt')
+      assert.ok(volumeMounts!.some(({ mountPath }) => mountPath === '/tls'))
+    }
   })
 
   it('asks cert-manager for the certificate instead, or uses an existing one', () => {
@@ -335,8 +348,9 @@ describe('the Helm chart', needs(program('helm')), () => {
       [{ replicas: 0 }, /replicas/],
       [{ replica: 3 }, /replica/],
       [{ settings: { peers: 'a=b:1' } }, /peers/],
+      [{ settings: { insecure: true } }, /insecure/],
       [{ replicas: 1, founders: 3 }, /needs all of its 3 founders/],
-      [{ tls: { existingSecret: 'mine' } }, /require tls.enabled/],
+      [{ tls: { enabled: false, existingSecret: 'mine' } }, /require tls.enabled/],
       [{ archive: { target: 's3://bucket' } }, /requires auth.enabled/],
       [{ archive: { encryptTo: KEYS } }, /requires archive.target/],
       [{ ...EVERYTHING, archive: { ...EVERYTHING.archive, encryptTo: ['AGE-SECRET-KEY-1'] } }, /encryptTo/],

@@ -31,9 +31,16 @@ storage:
   # Use local disks or equally fast ones, because every write waits for an fsync. Default: the cluster's default class.
   className: ''
 
+# While insecure, tls.enabled, tls.clientAuth and auth.enabled are null, an installation keeps what it has, and a new one
+# gets TLS and access control. If you render the chart offline, set tls.enabled and auth.enabled.
+
+# Allows nodes without TLS, and callers without a certificate or a login: for a private network or a service mesh.
+# A new installation then has TLS and access control only if you enable them.
+insecure: null
+
 tls:
   # On its own, this generates a certificate that lasts ten years, in the Secret NAME-tls.
-  enabled: false
+  enabled: null
   # A Secret with ca.crt, tls.crt and tls.key to use instead.
   existingSecret: ''
   certManager:
@@ -41,11 +48,11 @@ tls:
     # cluster: any of its server certificates can act as a node.
     issuerRef: {}
   # Require a client certificate from the same CA.
-  clientAuth: false
+  clientAuth: null
 
 auth:
   # Creates the user root and turns on access control. Its password is generated, in the Secret NAME-root.
-  enabled: false
+  enabled: null
   # A Secret with the key `password` to use instead. Requires `enabled`.
   existingSecret: ''
   # Pods that log in with a token for this audience, such as { namespace: shop, name: web, role: web }. Without a name,
@@ -95,8 +102,9 @@ podSecurityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
 
-# How long a restarted pod must be ready before a rollout stops the next one.
-minReadySeconds: 10
+# How long a restarted pod must be ready before a rollout stops the next one. A node already waits until the
+# majority can spare it. Above 0, a rollout on Kubernetes 1.37 begins by deleting all pods that are not ready for that long.
+minReadySeconds: 0
 # With OnDelete, a change reaches only the pods that you delete.
 updateStrategy: RollingUpdate
 

@@ -4,16 +4,23 @@ import { fileURLToPath } from 'node:url'
 import { parseAllDocuments } from 'yaml'
 import type { Manifest } from './manifests.ts'
 
-const CHART = fileURLToPath(new URL('../../../deploy/helm/balsa', import.meta.url))
+export const CHART = fileURLToPath(new URL('../../../deploy/helm/balsa', import.meta.url))
+
+/** An offline rendering needs a mode. Tests that are about something else get the one with the fewest objects. */
+const PLAIN = { insecure: true, tls: { enabled: false }, auth: { enabled: false } }
 
 export function render(values: object = {}, ...flags: string[]): Manifest[] {
   const args = ['template', 'balsa', CHART, '-n', 'prod', '-f', '-', ...flags]
   const { status, stdout, stderr } = spawnSync('helm', args, {
-    input: JSON.stringify(values),
+    input: JSON.stringify({ ...PLAIN, ...values }),
     encoding: 'utf8',
   })
   if (status !== 0) throw new Error(stderr)
-  return parseAllDocuments(stdout).flatMap((document) => (document.toJS() as Manifest | null) ?? [])
+  return parseManifests(stdout)
+}
+
+export function parseManifests(text: string): Manifest[] {
+  return parseAllDocuments(text).flatMap((document) => (document.toJS() as Manifest | null) ?? [])
 }
 
 export function find<T>(manifests: readonly Manifest[], kind: string, name: string): T {

@@ -29,6 +29,20 @@ sets:
 {{- end -}}
 {{- end }}
 
+{{/* The pod names that have a volume claim: { nodes, areVisible }. Only an offline rendering gets no list at all. */}}
+{{- define "balsa.claims" -}}
+{{- $name := include "balsa.name" . -}}
+{{- $claims := lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" -}}
+{{- $nodes := list -}}
+{{- range $claims.items -}}
+  {{- if and (regexMatch (printf "^data-%s(-read)?-[0-9]+$" $name) .metadata.name) (not .metadata.deletionTimestamp) -}}
+    {{- $nodes = append $nodes (trimPrefix "data-" .metadata.name) -}}
+  {{- end -}}
+{{- end -}}
+nodes: {{ toJson $nodes }}
+areVisible: {{ not (empty $claims) }}
+{{- end }}
+
 {{/*
 What Kubernetes already knows about this cluster, as YAML. An offline rendering sees nothing, like a first installation.
   clusterName, founders  permanent, because the cluster id is derived from them
@@ -43,12 +57,7 @@ What Kubernetes already knows about this cluster, as YAML. An offline rendering 
 {{- $namespace := .Release.Namespace -}}
 {{- $voters := lookup "apps/v1" "StatefulSet" $namespace $name -}}
 {{- $readers := lookup "apps/v1" "StatefulSet" $namespace (printf "%s-read" $name) -}}
-{{- $nodes := list -}}
-{{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items -}}
-  {{- if and (regexMatch (printf "^data-%s(-read)?-[0-9]+$" $name) .metadata.name) (not .metadata.deletionTimestamp) -}}
-    {{- $nodes = append $nodes (trimPrefix "data-" .metadata.name) -}}
-  {{- end -}}
-{{- end -}}
+{{- $nodes := (include "balsa.claims" . | fromYaml).nodes -}}
 
 {{- $known := dict -}}
 {{- if $voters -}}
@@ -56,8 +65,9 @@ What Kubernetes already knows about this cluster, as YAML. An offline rendering 
   {{- range (first $voters.spec.template.spec.containers).env }}{{ $_ := set $env .name .value }}{{ end -}}
   {{- $known = dict "clusterName" $env.BALSA_CLUSTER_NAME "founders" (len (splitList "," $env.BALSA_PEERS)) -}}
   {{- $hasTls := hasKey $env "BALSA_PEER_TLS_CERT" -}}
-  {{- if and (ne $hasTls .Values.tls.enabled) (or $voters.spec.replicas $voters.status.replicas) -}}
-    {{- fail (printf "TLS cannot be turned %s while nodes are running, because a port cannot mix TLS and plaintext. Stop them first, which keeps the data:\n  helm upgrade %s CHART -n %s --reuse-values --set maintenance.task=stop\n  helm upgrade %[2]s CHART -n %[3]s --reuse-values --set maintenance.task= --set tls.enabled=%t" (ternary "off" "on" $hasTls) .Release.Name $namespace .Values.tls.enabled) -}}
+  {{- $mode := include "balsa.mode" . | fromYaml -}}
+  {{- if and (ne $hasTls $mode.tls) (or $voters.spec.replicas (dig "status" "replicas" 0 $voters)) -}}
+    {{- fail (printf "TLS cannot be turned %s while nodes are running, because a port cannot mix TLS and plaintext. Stop them first, which keeps the data:\n  helm upgrade %s CHART -n %s --reuse-values --set maintenance.task=stop\n  helm upgrade %[2]s CHART -n %[3]s --reuse-values --set maintenance.task= --set tls.enabled=%t,auth.enabled=%t,insecure=%t" (ternary "off" "on" $hasTls) .Release.Name $namespace $mode.tls $mode.auth $mode.insecure) -}}
   {{- end -}}
 {{- else if $nodes -}}
   {{- with lookup "v1" "ConfigMap" $namespace (printf "%s-cluster" $name) -}}

@@ -2,7 +2,7 @@
 {{- define "balsa.plan" -}}
 {{- $name := include "balsa.name" . -}}
 {{- $sizes := dict $name .Values.replicas (printf "%s-read" $name) .Values.readReplicas -}}
-{{- $plan := dict "name" $name "sizes" $sizes "auth" .Values.auth.enabled "archive" (pick .Values.archive "target" "keep" "lag" "encryptTo") -}}
+{{- $plan := dict "name" $name "sizes" $sizes "auth" (include "balsa.mode" . | fromYaml).auth "archive" (pick .Values.archive "target" "keep" "lag" "encryptTo") -}}
 {{- with .Values.auth.serviceAccounts }}{{ $_ := set $plan "issuer" (dict "accounts" . "audience" ($.Values.auth.audience | default "balsa")) }}{{ end -}}
 {{- toJson $plan -}}
 {{- end }}
@@ -37,7 +37,7 @@ containers:
       requests: { cpu: 100m, memory: 128Mi }
       limits: { memory: 256Mi }
     terminationMessagePolicy: FallbackToLogsOnError
-{{- if .Values.tls.enabled }}
+{{- if (include "balsa.mode" . | fromYaml).tls }}
     volumeMounts:
       - { name: tls, mountPath: /tls, readOnly: true }
 volumes: {{- include "balsa.tlsVolume" . | nindent 2 }}

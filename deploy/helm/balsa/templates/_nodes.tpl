@@ -2,6 +2,7 @@
 {{- define "balsa.nodePod" -}}
 {{- $name := include "balsa.name" . }}
 {{- $cluster := include "balsa.cluster" . | fromYaml }}
+{{- $mode := include "balsa.mode" . | fromYaml }}
 {{- $peers := list }}
 {{- range until (int $cluster.founders) }}
   {{- $peers = append $peers (printf "%s-%d=%[1]s-%[2]d.%[1]s-peers:8001" $name .) }}
@@ -10,13 +11,14 @@
 {{- $settings := dict "stopWaitMs" (lt (int .Values.replicas) 3 | ternary 0 300000) }}
 {{- /* The kubelet has no certificate, so its probes need an address without TLS. */}}
 {{- $_ := set $settings "healthListen" "[::]:9001" }}
-{{- if .Values.tls.enabled }}
+{{- $_ := set $settings "insecure" $mode.insecure }}
+{{- if $mode.tls }}
   {{- range $port := list "tls" "peerTls" }}
     {{- range $key, $file := dict "Cert" "tls.crt" "Key" "tls.key" "Ca" "ca.crt" }}
       {{- $_ := set $settings (print $port $key) (print "/tls/" $file) }}
     {{- end }}
   {{- end }}
-  {{- $_ := set $settings "tlsClientAuth" .Values.tls.clientAuth }}
+  {{- $_ := set $settings "tlsClientAuth" $mode.clientAuth }}
   {{- $_ := set $settings "peerTlsShared" true }}
 {{- end }}
 {{- range $key, $value := .Values.settings }}{{ $_ := set $settings $key $value }}{{ end }}
@@ -73,7 +75,7 @@ spec:
       terminationMessagePolicy: FallbackToLogsOnError
       volumeMounts:
         - { name: data, mountPath: /data }
-        {{- if $.Values.tls.enabled }}
+        {{- if $mode.tls }}
         - { name: tls, mountPath: /tls, readOnly: true }
         {{- end }}
   containers:
@@ -130,7 +132,7 @@ spec:
       volumeMounts:
         - { name: data, mountPath: /data }
         - { name: tmp, mountPath: /tmp }
-        {{- if $.Values.tls.enabled }}
+        {{- if $mode.tls }}
         - { name: tls, mountPath: /tls, readOnly: true }
         {{- end }}
         {{- if and .isVoter $.Values.archive.existingClaim }}
@@ -139,7 +141,7 @@ spec:
   volumes:
     - name: tmp
       emptyDir: { medium: Memory, sizeLimit: 16Mi }
-    {{- if $.Values.tls.enabled }}
+    {{- if $mode.tls }}
     {{- include "balsa.tlsVolume" $ | nindent 4 }}
     {{- end }}
     {{- if and .isVoter $.Values.archive.existingClaim }}

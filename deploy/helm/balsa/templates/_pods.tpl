@@ -38,18 +38,18 @@ securityContext:
 
 {{/* What the `balsa` CLI needs to work without flags. A node also uses the login, to repair itself. */}}
 {{- define "balsa.clientEnv" -}}
+{{- $mode := include "balsa.mode" . | fromYaml -}}
 - { name: BALSA_ENDPOINTS, value: {{ include "balsa.endpoints" . | quote }} }
-{{- if .Values.tls.enabled }}
+{{- if $mode.tls }}
 - { name: BALSA_CLIENT_TLS_CA, value: /tls/ca.crt }
-{{- if .Values.tls.clientAuth }}
+{{- /* While access control is off, as in a new or restored cluster, only a certificate gets a job in. */}}
 - { name: BALSA_CLIENT_TLS_CERT, value: /tls/tls.crt }
 - { name: BALSA_CLIENT_TLS_KEY, value: /tls/tls.key }
 {{- end }}
-{{- end }}
-{{- if .Values.auth.enabled }}
+{{- if $mode.auth }}
 - name: ROOT_PASSWORD
   valueFrom:
-    secretKeyRef: { name: {{ include "balsa.rootSecret" . }}, key: password }
+    secretKeyRef: { name: {{ $mode.rootSecret }}, key: password }
 - { name: BALSA_USER, value: 'root:$(ROOT_PASSWORD)' }
 {{- end }}
 {{- end }}
@@ -57,14 +57,6 @@ securityContext:
 {{/* Empty for the default account. After `helm upgrade --reuse-values`, the whole section may be missing. */}}
 {{- define "balsa.serviceAccount" -}}
 {{- with .Values.serviceAccount }}{{ .name | default (.create | default false | ternary (include "balsa.name" $) "") }}{{ end -}}
-{{- end }}
-
-{{- define "balsa.rootSecret" -}}
-{{ .Values.auth.existingSecret | default (printf "%s-root" (include "balsa.name" .)) }}
-{{- end }}
-
-{{- define "balsa.tlsSecret" -}}
-{{ .Values.tls.existingSecret | default (printf "%s-tls" (include "balsa.name" .)) }}
 {{- end }}
 
 {{- define "balsa.claim" -}}
@@ -77,5 +69,5 @@ storageClassName: {{ quote . }}
 
 {{- define "balsa.tlsVolume" -}}
 - name: tls
-  secret: { secretName: {{ include "balsa.tlsSecret" . }}, defaultMode: 288 } # 0440
+  secret: { secretName: {{ (include "balsa.mode" . | fromYaml).tlsSecret }}, defaultMode: 288 } # 0440
 {{- end }}

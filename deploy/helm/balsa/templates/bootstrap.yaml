@@ -11,10 +11,11 @@ metadata:
   name: {{ $name }}-cluster
   labels: {{- include "balsa.labels" . | nindent 4 }}
   annotations:
-    # The volumes outlive the release, and a new release needs these two to use them.
+    # The volumes outlive the release, and a new release needs these three to use them.
     helm.sh/resource-policy: keep
     balsa/cluster-name: {{ quote $cluster.clusterName }}
     balsa/founders: {{ quote $cluster.founders }}
+    balsa/mode: {{ include "balsa.mode" . | fromYaml | toJson | quote }}
     # Argo CD does not compare hooks, so it needs another object that changes with them.
     balsa/plan: {{ include "balsa.plan" . | quote }}
 data:

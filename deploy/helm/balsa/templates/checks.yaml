@@ -1,8 +1,9 @@
 {{- /* Refuses values that would have no effect without another one. */ -}}
-{{- if and .Values.archive.target (not .Values.auth.enabled) }}
+{{- $hasAuth := (include "balsa.mode" . | fromYaml).auth }}
+{{- if and .Values.archive.target (not $hasAuth) }}
 {{- fail "archive.target requires auth.enabled, because only root can start the archive from outside a node. Without access control, leave it empty and run `balsa archive start` in a pod" }}
 {{- end }}
-{{- if and .Values.auth.serviceAccounts (not .Values.auth.enabled) }}
+{{- if and .Values.auth.serviceAccounts (not $hasAuth) }}
 {{- fail "auth.serviceAccounts requires auth.enabled" }}
 {{- end }}
 {{- if and (hasPrefix "/" .Values.archive.target) (not .Values.archive.existingClaim) }}
@@ -15,8 +16,8 @@
 {{- if and $hasSchedule (not .Values.archive.target) }}
 {{- fail "archive.keep and archive.lag require archive.target. For an archive that you start by hand, leave them at 30d and 5s, and pass --keep and --archive-lag to `balsa archive start`" }}
 {{- end }}
-{{- if and .Values.auth.existingSecret (not .Values.auth.enabled) }}
-{{- fail "auth.existingSecret requires auth.enabled. Without it, the cluster is open to everyone" }}
+{{- if and .Values.auth.existingSecret (not $hasAuth) }}
+{{- fail "auth.existingSecret requires auth.enabled" }}
 {{- end }}
 {{- if and (ne (.Values.auth.audience | default "balsa") "balsa") (not .Values.auth.serviceAccounts) }}
 {{- fail "auth.audience requires auth.serviceAccounts. Without any, leave it at balsa" }}

@@ -1,5 +1,6 @@
-{{- if and .Values.auth.enabled (not .Values.auth.existingSecret) }}
-{{- $name := include "balsa.rootSecret" . }}
+{{- $mode := include "balsa.mode" . | fromYaml }}
+{{- if and $mode.auth (not .Values.auth.existingSecret) }}
+{{- $name := $mode.rootSecret }}
 apiVersion: v1
 kind: Secret
 metadata:

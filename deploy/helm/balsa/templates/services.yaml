@@ -30,5 +30,5 @@ metadata:
 spec:
   selector: { app.kubernetes.io/name: {{ .name }} }
   ports:
-    - { name: clients, port: 7001, targetPort: clients, appProtocol: {{ ternary "https" "kubernetes.io/h2c" $.Values.tls.enabled }} }
+    - { name: clients, port: 7001, targetPort: clients, appProtocol: {{ if (include "balsa.mode" $ | fromYaml).tls }}https{{ else }}kubernetes.io/h2c{{ end }} }
 {{- end }}

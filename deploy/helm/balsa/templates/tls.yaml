@@ -1,12 +1,13 @@
 {{- $name := include "balsa.name" . }}
 {{- $tls := .Values.tls }}
+{{- $hasTls := (include "balsa.mode" . | fromYaml).tls }}
 {{- if and $tls.existingSecret $tls.certManager.issuerRef }}
 {{- fail "tls.existingSecret and tls.certManager.issuerRef cannot be combined" }}
 {{- end }}
-{{- if and (not $tls.enabled) (or $tls.existingSecret $tls.certManager.issuerRef $tls.clientAuth) (not .Values.maintenance.task) }}
+{{- if and (not $hasTls) (or $tls.existingSecret $tls.certManager.issuerRef $tls.clientAuth) (not .Values.maintenance.task) }}
 {{- fail "tls.existingSecret, tls.certManager.issuerRef and tls.clientAuth require tls.enabled" }}
 {{- end }}
-{{- if and $tls.enabled (not $tls.existingSecret) }}
+{{- if and $hasTls (not $tls.existingSecret) }}
 {{- /* Every name that any number of replicas needs. A wildcard does not match a name with only two labels. */}}
 {{- $hosts := list "localhost" }}
 {{- range until 9 }}{{ $hosts = append $hosts (printf "%s-%d.%[1]s-peers" $name .) }}{{ end }}
