@@ -1,9 +1,5 @@
-# Three nodes in a dedicated namespace:
-#   kubectl apply -k deploy/kubernetes
-#   kubectl -n balsa rollout status statefulset/balsa     returns once all three have a leader
-#   kubectl -n balsa create configmap balsa-bootstrap-off --from-literal BALSA_BOOTSTRAP=off
-#   kubectl -n balsa exec balsa-0 -- balsa put greeting hello
-# See docs/kubernetes.md for what to customize, starting with the image and storage, and for the Helm chart.
+# Three nodes with TLS in a dedicated namespace. They wait for the Secret balsa-tls, and then for `balsa init`.
+# See docs/kubernetes.md for those steps, and for the Helm chart. For a cluster without TLS, apply ../kubernetes-insecure.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: balsa

@@ -1,6 +1,6 @@
 # Only the nodes can reach the peer port, and only this namespace can reach the client and metrics ports.
 # Add a rule for applications in other namespaces.
-# Without TLS, this is the only protection (docs/security.md). It requires a network plugin that enforces policies.
+# It requires a network plugin that enforces policies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

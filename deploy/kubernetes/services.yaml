@@ -21,4 +21,4 @@ metadata:
 spec:
   selector: { app.kubernetes.io/name: balsa }
   ports:
-    - { name: clients, port: 7001, targetPort: clients, appProtocol: kubernetes.io/h2c }
+    - { name: clients, port: 7001, targetPort: clients, appProtocol: https }

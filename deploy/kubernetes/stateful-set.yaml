@@ -8,8 +8,8 @@ spec:
   replicas: 3
   # Start all pods together, because the first would never become ready alone. Updates still roll one pod at a time.
   podManagementPolicy: Parallel
-  # Gives a restarted node time to catch up before the next one is stopped.
-  minReadySeconds: 10
+  # No minReadySeconds: a rollout on Kubernetes 1.37 deletes all pods within it together. Instead, a node postpones its
+  # stop until the others have caught up.
   updateStrategy: { type: RollingUpdate }
   # A node replaces a lost volume by itself, but only while the others still have theirs.
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
@@ -63,15 +63,12 @@ spec:
               value: kubernetes
             - name: BALSA_PEERS
               value: balsa-0=balsa-0.balsa-peers:8001,balsa-1=balsa-1.balsa-peers:8001,balsa-2=balsa-2.balsa-peers:8001
+            # An empty node waits for these, or for `balsa init`. Clients need the long names to match the certificate.
             - name: BALSA_JOIN
-              value: balsa-0.balsa-peers:7001,balsa-1.balsa-peers:7001,balsa-2.balsa-peers:7001
+              value: balsa-0.balsa-peers.$(POD_NAMESPACE).svc:7001,balsa-1.balsa-peers.$(POD_NAMESPACE).svc:7001,balsa-2.balsa-peers.$(POD_NAMESPACE).svc:7001
             # With access control on, this also needs BALSA_USER=root:password, from a Secret.
             - name: BALSA_SELF_REPAIR
               value: 'on'
-            # Until this ConfigMap exists, three empty volumes become a new cluster. See kustomization.yaml.
-            - name: BALSA_BOOTSTRAP
-              valueFrom:
-                configMapKeyRef: { name: balsa-bootstrap-off, key: BALSA_BOOTSTRAP, optional: true }
             # Includes the namespace, for clients in other namespaces.
             - name: BALSA_ADVERTISE
               value: $(BALSA_ID).balsa-peers.$(POD_NAMESPACE).svc:7001
@@ -86,7 +83,20 @@ spec:
               value: '10000'
             # The endpoints that the `balsa` CLI uses inside a pod.
             - name: BALSA_ENDPOINTS
-              value: balsa-0.balsa-peers:7001,balsa-1.balsa-peers:7001,balsa-2.balsa-peers:7001
+              value: $(BALSA_JOIN)
+            # The chart reads this when it takes over.
+            - { name: BALSA_INSECURE, value: 'off' }
+            # One certificate serves both ports of all nodes, and the CLI.
+            - { name: BALSA_CLIENT_TLS_CERT, value: /tls/tls.crt }
+            - { name: BALSA_CLIENT_TLS_KEY, value: /tls/tls.key }
+            - { name: BALSA_CLIENT_TLS_CA, value: /tls/ca.crt }
+            - { name: BALSA_SERVER_TLS_CERT, value: /tls/tls.crt }
+            - { name: BALSA_SERVER_TLS_KEY, value: /tls/tls.key }
+            - { name: BALSA_SERVER_TLS_CA, value: /tls/ca.crt }
+            - { name: BALSA_PEER_TLS_CERT, value: /tls/tls.crt }
+            - { name: BALSA_PEER_TLS_KEY, value: /tls/tls.key }
+            - { name: BALSA_PEER_TLS_CA, value: /tls/ca.crt }
+            - { name: BALSA_PEER_TLS_SHARED, value: 'on' }
           # A node verifies its files before serving, which takes minutes with many gigabytes of data. Allow half an hour.
           startupProbe:
             httpGet: { port: health, path: /livez }
@@ -117,9 +127,12 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /data }
             - { name: tmp, mountPath: /tmp }
+            - { name: tls, mountPath: /tls, readOnly: true }
       volumes:
         - name: tmp
           emptyDir: { medium: Memory, sizeLimit: 16Mi }
+        - name: tls
+          secret: { secretName: balsa-tls, defaultMode: 288 } # 0440
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

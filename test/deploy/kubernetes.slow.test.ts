@@ -6,6 +6,7 @@ import type { Container, PodSpec, Service, Volume } from 'kubernetes-types/core/
 import type { StatefulSet, StatefulSetSpec } from 'kubernetes-types/apps/v1.js'
 import type { NetworkPolicy } from 'kubernetes-types/networking/v1.js'
 import type { PodDisruptionBudget } from 'kubernetes-types/policy/v1.js'
+import { parse } from 'yaml'
 import { resolveConfig } from '../../src/config/config.ts'
 import {
   podEnvironment,
@@ -77,18 +78,37 @@ describe('deploy/kubernetes', () => {
     const endpoints = environmentOf(0)['BALSA_ENDPOINTS']?.split(',')
     assert.deepEqual(
       endpoints,
-      ids.map((id) => `${id}.${nodes.serviceName}:7001`),
+      ids.map((id) => `${id}.${nodes.serviceName}.${kustomization.namespace}.svc:7001`),
     )
   })
 
-  it('repairs itself, and creates a cluster only until a ConfigMap forbids it', () => {
+  it('repairs itself, and leaves the founding to `balsa init`', () => {
     const { config } = resolveConfig({ env: environmentOf(0) })
-    assert.deepEqual([config.selfRepair, config.bootstrap, config.clusterName], [true, true, 'kubernetes'])
-    const env = podEnvironment(container, 'balsa-0', 'balsa', {
-      'balsa-bootstrap-off': { BALSA_BOOTSTRAP: 'off' },
-    })
-    assert.equal(resolveConfig({ env }).config.bootstrap, false)
+    assert.deepEqual([config.selfRepair, config.bootstrap, config.clusterName], [true, false, 'kubernetes'])
+    assert.equal(pod.initContainers, undefined)
   })
+
+  it('has TLS on both ports, and trusts no caller without a certificate', () => {
+    const { config } = resolveConfig({ env: environmentOf(0) })
+    assert.deepEqual(
+      [config.insecure, config.tlsCert, config.tlsCa, config.peerTlsCert],
+      [false, '/tls/tls.crt', '/tls/ca.crt', '/tls/tls.crt'],
+    )
+    // A pod of an installation without TLS must not start with these manifests.
+    assert.ok(!pod.volumes!.find(({ name }) => name === 'tls')!.secret!.optional)
+  })
+
+  it('has a variant that removes all of TLS', () => {
+    const { patches } = readYaml(`${DIR}-insecure/kustomization.yaml`) as { patches: { patch: string }[] }
+    const { env } = (parse(patches[0]!.patch) as StatefulSet).spec!.template.spec!.containers[0]!
+    const deletions = container.env!.flatMap(({ name }) =>
+      /TLS/.test(name) ? { name, $patch: 'delete' } : [],
+    )
+    assert.deepEqual(env, [{ name: 'BALSA_INSECURE', value: 'on' }, ...deletions])
+  })
+
+  it('has no ready pods that a rollout on Kubernetes 1.37 would delete together', () =>
+    assert.equal(nodes.minReadySeconds, undefined))
 
   it('selects the same pods everywhere', () => {
     assert.ok(labels && Object.keys(labels).length > 0)
