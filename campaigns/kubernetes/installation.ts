@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { randomUUID } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { ClientOptions, ClusterStatus, Member } from '../../src/index.ts'
@@ -29,10 +30,21 @@ export const CHART = 'deploy/helm/balsa'
 /** The shortest lifetime that Kubernetes allows for a service account token. */
 export const TOKEN_SECONDS = 600
 
+/** How the client connects. With nothing, it has no TLS. */
+export interface ClientAccess {
+  /** A Secret with ca.crt. */
+  readonly secret?: string
+  /** It presents the tls.crt of that Secret. */
+  readonly hasCertificate?: boolean
+  readonly login?: ClientOptions['login']
+  /** It logs in with a service account token for this audience. */
+  readonly audience?: string
+}
+
 /** The values of every installation. */
 export function values(tag: string): string[] {
-  const shorterWaits = 'settings.drainMs=2000,minReadySeconds=2'
-  return ['--set', `image.repository=balsa,image.tag=${tag},spread.machines=required,${shorterWaits}`]
+  const shorterWait = 'settings.drainMs=2000'
+  return ['--set', `image.repository=balsa,image.tag=${tag},spread.machines=required,${shorterWait}`]
 }
 
 export function podNames(count: number): string[] {
@@ -120,6 +132,12 @@ export class Installation {
     )
   }
 
+  async deleteVolumes(pods: readonly string[], ...flags: string[]): Promise<void> {
+    // A claim stays until its pod is gone.
+    await this.kubectl('delete', 'pvc', ...pods.map((pod) => `data-${pod}`), '--wait=false')
+    await this.deletePods(pods, ...flags)
+  }
+
   async leader(): Promise<string> {
     const members = await this.balsa<Member[]>('balsa-0', 'members')
     return members.find(({ leader }) => leader)?.id ?? assert.fail('there is no leader')
@@ -175,19 +193,36 @@ export class Installation {
     })
   }
 
-  /**
-   * Starts client.ts with the library of the given image.
-   * @param audience of the service account token with which it logs in
-   */
-  async startClient(tag: string, audience?: string): Promise<void> {
+  /** From "Connect an application" in docs/kubernetes.md. */
+  async addUser(): Promise<ClientAccess> {
+    const login = { user: 'app', password: randomUUID() }
+    await this.balsa('balsa-0', 'user', 'add', 'app', login.password)
+    await this.balsa('balsa-0', 'role', 'add', 'app')
+    await this.balsa('balsa-0', 'role', 'grant', 'app', 'readwrite', '--all')
+    await this.balsa('balsa-0', 'user', 'grant', 'app', 'app')
+    return { secret: 'balsa-tls', login }
+  }
+
+  /** From the client's pod, with neither a certificate nor a login. */
+  async assertRefusesStrangers(): Promise<void> {
+    const get = ['exec', 'client', '--', 'balsa', 'get', 'fenced', '--json']
+    const flags = [`--endpoints=balsa.${this.namespace}.svc:7001`, '--tls-ca=/tls/ca.crt']
+    await assert.rejects(this.kubectl(...get, ...flags), /UNAUTHENTICATED/)
+  }
+
+  /** Starts client.ts with the library of the given image. */
+  async startClient(tag: string, { secret, hasCertificate, login, audience }: ClientAccess): Promise<void> {
     const serviceAccountToken = { audience, path: 'token', expirationSeconds: TOKEN_SECONDS }
     const volumes = [
-      { name: 'tls', secret: { secretName: 'balsa-tls' } },
+      ...(secret ? [{ name: 'tls', secret: { secretName: secret } }] : []),
       ...(audience ? [{ name: 'login', projected: { sources: [{ serviceAccountToken }] } }] : []),
     ]
     const options: ClientOptions = {
       endpoints: podNames(3).map((name) => `${name}.balsa-peers.${this.namespace}.svc:7001`),
-      tls: { ca: '/tls/ca.crt' },
+      ...(secret && {
+        tls: { ca: '/tls/ca.crt', ...(hasCertificate && { cert: '/tls/tls.crt', key: '/tls/tls.key' }) },
+      }),
+      ...(login && { login }),
       ...(audience && { login: { tokenFile: '/login/token' } }),
     }
     const program = readFileSync(join(import.meta.dirname, 'client.ts'), 'utf8')

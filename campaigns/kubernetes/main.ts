@@ -6,7 +6,7 @@
 // The client is a pod that writes numbered keys and holds a lock, with the library's default timeouts. A step fails if
 // a call fails, a write or the lock is lost, or the voters are wrong. The steps that interrupt a restore or a recovery
 // fail if pods of two clusters are ready at once, or if any pod lacks a write. To save time, the campaign lowers
-// drainMs and minReadySeconds to two seconds.
+// the chart's drainMs to two seconds.
 //
 // The lab differs from a real cluster:
 // - Images cannot be pulled. They are packed from dist on a stand-in for the Node.js image, which --dockerfile also
@@ -33,7 +33,7 @@ import { type Step, STEPS } from './steps.ts'
 
 const program = new Command('npm run campaign -- kubernetes')
   .description(
-    'Runs the Helm chart on a real Kubernetes cluster on this machine, and disrupts it while a client writes and ' +
+    'Runs the Helm chart and the manifests on a real Kubernetes cluster on this machine, and disrupts them while a client writes and ' +
       'holds a lock. Needs root, Debian 12, cgroup v1 and micromamba, and installs everything else.',
   )
   .option('--only <steps>', 'run these steps, separated by commas; install is added if they need it')

@@ -2,7 +2,16 @@ import assert from 'node:assert/strict'
 import { closeSync, existsSync, openSync, readdirSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { CHART_RELEASE, type ImageOptions, loadRelease } from './images.ts'
-import { CHART, type Installation, isReady, podNames, values, TOKEN_SECONDS } from './installation.ts'
+import {
+  CHART,
+  type ClientAccess,
+  type Installation,
+  isReady,
+  podNames,
+  values,
+  TOKEN_SECONDS,
+} from './installation.ts'
+import { installManifests, moveToChart, upgradeManifests } from './manifests.ts'
 import { applyRendered, interruptTask, restoreAtInstall } from './tasks.ts'
 import type { AccessControl } from '../../src/index.ts'
 
@@ -20,8 +29,23 @@ const OUTAGE_MS = 60_000
 /** How long to watch empty nodes, which must not create a cluster. */
 const OBSERVATION_MS = 20_000
 
+const RELEASED_MODES = [
+  { name: 'upgrade-plain', mode: 'tls.enabled=false', access: async () => ({}) },
+  { name: 'upgrade-tls', mode: 'tls.enabled=true', access: async () => ({ secret: 'balsa-tls' }) },
+  {
+    name: 'upgrade-certs',
+    mode: 'tls.enabled=true,tls.clientAuth=true',
+    access: async () => ({ secret: 'balsa-tls', hasCertificate: true }),
+  },
+  {
+    name: 'upgrade-auth',
+    mode: 'tls.enabled=true,auth.enabled=true',
+    access: (cluster: Installation) => cluster.addUser(),
+  },
+]
+
 export const STEPS: readonly Step[] = [
-  { name: 'install', title: 'install the chart with TLS and start the client', run: install },
+  { name: 'install', title: 'install the chart and start the client', run: install },
   { name: 'helm-test', title: "run the chart's tests", run: helmTest },
   { name: 'delete-leader', title: "delete the leader's pod", run: deleteLeader },
   { name: 'delete-volume', title: 'delete a volume', run: deleteVolume },
@@ -35,13 +59,28 @@ export const STEPS: readonly Step[] = [
     title: 'lose two volumes, and recover by following the manual',
     run: loseMajority,
   },
-  {
-    name: 'upgrade-chart',
-    title: `upgrade from the chart and image of ${CHART_RELEASE}`,
-    separate: 'upgrade',
+  ...RELEASED_MODES.map(({ name, mode, access }) => ({
+    name,
+    title: `upgrade from ${CHART_RELEASE} with ${mode}, and roll back`,
+    separate: name,
     needsRelease: true,
-    run: upgradeChart,
+    run: upgradeChart(mode, access),
+  })),
+  { name: 'turn-tls-on', title: 'secure an insecure installation', separate: 'insecure', run: turnTlsOn },
+  {
+    name: 'manifests',
+    title: 'install the manifests, and lose one volume and then all',
+    separate: 'balsa',
+    run: installManifests,
   },
+  {
+    name: 'old-manifests',
+    title: `upgrade from the manifests of ${CHART_RELEASE}, and roll back`,
+    separate: 'balsa',
+    needsRelease: true,
+    run: upgradeManifests,
+  },
+  { name: 'move-to-chart', title: 'let Helm take over the manifests', separate: 'balsa', run: moveToChart },
   {
     name: 'wrong-image',
     title: 'install with a wrong image, and fix it',
@@ -83,10 +122,11 @@ export const STEPS: readonly Step[] = [
 
 async function install(cluster: Installation, tag: string): Promise<void> {
   await cluster.reset()
-  await cluster.install(tag, '--set', 'tls.enabled=true')
+  await cluster.install(tag)
   await cluster.settle()
-  await cluster.startClient(tag)
+  await cluster.startClient(tag, await cluster.addUser())
   await cluster.verify()
+  await cluster.assertRefusesStrangers()
 }
 
 async function helmTest(cluster: Installation): Promise<void> {
@@ -100,19 +140,9 @@ async function deleteLeader(cluster: Installation): Promise<void> {
   await cluster.verify()
 }
 
-async function deleteVolumes(
-  cluster: Installation,
-  pods: readonly string[],
-  ...flags: string[]
-): Promise<void> {
-  // A claim stays until its pod is gone.
-  await cluster.kubectl('delete', 'pvc', ...pods.map((pod) => `data-${pod}`), '--wait=false')
-  await cluster.deletePods(pods, ...flags)
-}
-
 async function deleteVolume(cluster: Installation): Promise<void> {
   const before = await cluster.volumeOf('balsa-0')
-  await deleteVolumes(cluster, ['balsa-0'])
+  await cluster.deleteVolumes(['balsa-0'])
   await cluster.settle()
   assert.notEqual(await cluster.volumeOf('balsa-0'), before, 'the pod kept its volume')
   await cluster.verify()
@@ -209,30 +239,40 @@ async function drain(cluster: Installation): Promise<void> {
   await cluster.verify()
 }
 
-async function upgradeChart(cluster: Installation, tag: string, options: ImageOptions): Promise<void> {
-  const old = await loadRelease(cluster.lab, options)
-  await cluster.reset()
-  await cluster.helm(
-    'install',
-    'balsa',
-    join(old.tree, CHART),
-    ...values(old.tag),
-    '--set',
-    'tls.enabled=true',
-  )
-  await cluster.settle()
-  await cluster.startClient(old.tag)
-  for (const [what, change] of [
-    ['the new chart with the old image', () => cluster.change()],
-    ['a rollback', () => cluster.helm('rollback', 'balsa')],
-    ['the new chart and image', () => cluster.change('--set', `image.tag=${tag}`)],
-  ] as const) {
-    cluster.lab.print(what)
-    await change()
+function upgradeChart(mode: string, access: (cluster: Installation) => Promise<ClientAccess>): Step['run'] {
+  return async (cluster, tag, options) => {
+    const old = await loadRelease(cluster.lab, options)
+    await cluster.reset()
+    const set = `minReadySeconds=1,${mode}`
+    await cluster.helm('install', 'balsa', join(old.tree, CHART), ...values(old.tag), '--set', set)
     await cluster.settle()
-    await cluster.verify()
+    await cluster.startClient(old.tag, await access(cluster))
+    const withoutValues = () => cluster.helm('upgrade', 'balsa', CHART, '--force-conflicts', ...values(tag))
+    for (const [what, change, image] of [
+      ['an upgrade with --reuse-values', () => cluster.change('--set', `image.tag=${tag}`), tag],
+      ['a rollback', () => cluster.helm('rollback', 'balsa'), old.tag],
+      ['an upgrade that names no mode', withoutValues, tag],
+    ] as const) {
+      cluster.lab.print(what)
+      await change()
+      await cluster.settle()
+      await cluster.assertImage(image)
+      await cluster.verify()
+    }
+    await cluster.remove()
   }
-  await cluster.assertImage(tag)
+}
+
+/** From "TLS" in docs/kubernetes.md. */
+async function turnTlsOn(cluster: Installation, tag: string): Promise<void> {
+  await cluster.reset()
+  await cluster.install(tag, '--set', 'insecure=true')
+  await cluster.balsa('balsa-0', 'put', 'before', 'TLS')
+  await cluster.follow(await cluster.refusal('--set', 'tls.enabled=true,auth.enabled=true,insecure=false'))
+  await cluster.settle()
+  await cluster.balsa('balsa-0', 'get', 'before')
+  await cluster.startClient(tag, await cluster.addUser())
+  await cluster.assertRefusesStrangers()
   await cluster.remove()
 }
 
@@ -244,10 +284,10 @@ async function serviceAccount(cluster: Installation, tag: string): Promise<void>
     inClient('balsa', 'get', 'fenced', '--endpoints=balsa:7001', '--tls-ca=/tls/ca.crt', ...login)
   await cluster.reset()
   const own = accounts({ namespace, name: 'default', role: 'app' })
-  await cluster.install(tag, '--set', 'tls.enabled=true,auth.enabled=true', ...own)
+  await cluster.install(tag, ...own)
   await cluster.settle()
   await cluster.balsa('balsa-0', 'role', 'grant', 'app', 'readwrite', '--all')
-  await cluster.startClient(tag, 'balsa')
+  await cluster.startClient(tag, { secret: 'balsa-tls', audience: 'balsa' })
   const first = await inClient('cat', '/login/token')
   const expiresAt = Date.now() + TOKEN_SECONDS * 1000
   await cluster.verify()
@@ -298,7 +338,7 @@ async function loseMajority(cluster: Installation): Promise<void> {
   await cluster.replicated(replicated)
   const wiped = ['balsa-0', 'balsa-1']
   // Without a grace period, because a lost disk does not wait until the majority can spare it.
-  await deleteVolumes(cluster, wiped, '--grace-period=1')
+  await cluster.deleteVolumes(wiped, '--grace-period=1')
   await lab.until('the empty pods', async () => {
     const running = (await cluster.pods()).filter(({ status }) => status.phase === 'Running')
     assert.equal(running.length, 3)

@@ -29,7 +29,7 @@ export async function interruptTask(cluster: Installation, tag: string, task: Ta
   await cluster.install(
     tag,
     '--set',
-    `${path},readReplicas=1,auth.enabled=true,tls.enabled=${task === 'restore'}`,
+    `${path},readReplicas=1,auth.enabled=true,insecure=${task === 'recover'}`,
   )
   try {
     await using witness = new Witness(cluster)
@@ -247,7 +247,7 @@ function awaitJobLog(cluster: Installation, expected: RegExp): Promise<void> {
 export async function restoreAtInstall(cluster: Installation, tag: string): Promise<void> {
   const { lab } = cluster
   await cluster.reset()
-  await cluster.install(tag, '--set', 'replicas=1')
+  await cluster.install(tag, '--set', 'replicas=1,insecure=true')
   await cluster.balsa('balsa-0', 'put', 'writes/', 'before')
   await cluster.balsa('balsa-0', 'backup', '/data/backup')
   const backup = join(await cluster.volumeOf('balsa-0'), 'backup')
@@ -284,6 +284,9 @@ export async function restoreAtInstall(cluster: Installation, tag: string): Prom
     witness.keys = ['writes/']
     await witness.verify()
   }
+  lab.print('the restored cluster, whose name has changed, replaces a volume')
+  await cluster.deleteVolumes(['balsa-0'])
+  await cluster.settle()
   assert.match(await cluster.kubectl('exec', 'balsa-2', '--', 'id'), /^uid=1000680000 gid=0/)
 
   lab.print('a later restore must not inherit --at')
@@ -311,7 +314,7 @@ export async function applyRendered(
       '--skip-tests',
       ...values(tag),
       '--set',
-      `founders=3,${set}`,
+      `founders=3,insecure=true,tls.enabled=false,auth.enabled=false,${set}`,
     )
     await lab.kubectl(['--namespace', cluster.namespace, 'apply', '--filename=-'], objects)
   }

@@ -174,7 +174,7 @@ export const CHECKS = [
   check('shipping', 'release', 'executables and packages that fail once downloaded', campaign('release'), { needs: ['qemu', 'systemd', 'lintian'], needsCommit: true, timeoutMinutes: 60 }),
 
   check('kubernetes', 'kubernetes', 'failed calls and lost writes with the Helm chart', campaign('kubernetes --only helm-test,delete-leader,delete-volume,damage-volume,rollout,scale,drain,lose-majority'), { timeoutMinutes: 50 }),
-  check('kubernetes', 'kubernetes-rollouts', 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-chart,wrong-image,apply'), { timeoutMinutes: 40 }),
+  check('kubernetes', 'kubernetes-rollouts', 'installations and upgrades that hang', campaign('kubernetes --only rollout-fix,upgrade-plain,upgrade-tls,upgrade-certs,upgrade-auth,turn-tls-on,wrong-image,apply,manifests,old-manifests,move-to-chart'), { timeoutMinutes: 90 }),
   check('kubernetes', 'kubernetes-restores', 'clusters that an interrupted restore splits', campaign('kubernetes --only restore,recover,install-restore'), { timeoutMinutes: 70 }),
   check('kubernetes', 'kubernetes-token-rotation', 'pods that lose access when their token is replaced', campaign('kubernetes --only service-account'), { timeoutMinutes: 60 }),
 ]
