@@ -46,6 +46,7 @@ const EXAMPLES: Readonly<Record<string, readonly [value: unknown, requires?: Val
   'archive.target': ['s3://other', AUTH],
   'archive.keep': ['9d', ARCHIVE],
   'archive.lag': ['9s', ARCHIVE],
+  'archive.unencrypted': [true, ARCHIVE],
   'archive.encryptTo': [['age1other'], ARCHIVE],
   'archive.env': [{ A: 'b' }],
   'archive.existingSecret': ['other'],

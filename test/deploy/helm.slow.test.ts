@@ -287,7 +287,7 @@ describe('the Helm chart', needs(program('helm')), () => {
       }
   })
 
-  it('starts the archive with its public keys, and never turns encryption off', () => {
+  it('starts the archive with its public keys, and turns encryption off only on request', () => {
     const start = '--json archive start /archive --keep 30d --archive-lag 5s'
     assert.equal(lastCommandOf(render(EVERYTHING)), `${start} --encrypt-to age1first --encrypt-to age1second`)
     for (const encryptTo of [[], null])
@@ -295,6 +295,8 @@ describe('the Helm chart', needs(program('helm')), () => {
         lastCommandOf(render({ ...EVERYTHING, archive: { ...EVERYTHING.archive, encryptTo } })),
         start,
       )
+    const archive = { ...EVERYTHING.archive, encryptTo: [], unencrypted: true }
+    assert.equal(lastCommandOf(render({ ...EVERYTHING, archive })), `${start} --no-encryption`)
   })
 
   it('gives the private key only to the job that restores', () => {

@@ -143,8 +143,9 @@ const TASKS = {
     if (plan.auth) await retry(configureIssuer)
     // A removed node rejoins if it restarts before its pod is deleted.
     await retry(removeDeparting)
-    const { target, keep, lag, encryptTo = [] } = plan.archive
+    const { target, keep, lag, encryptTo = [], unencrypted } = plan.archive
     const flags = ['--keep', keep, '--archive-lag', lag, ...encryptTo.flatMap((key) => ['--encrypt-to', key])]
+    if (unencrypted && encryptTo.length === 0) flags.push('--no-encryption')
     // This fails until the rollout has given the leader access to the target, and all nodes support encryption.
     if (target) await retry(() => balsa('archive', 'start', target, ...flags))
   },

@@ -2,7 +2,7 @@
 {{- define "balsa.plan" -}}
 {{- $name := include "balsa.name" . -}}
 {{- $sizes := dict $name .Values.replicas (printf "%s-read" $name) .Values.readReplicas -}}
-{{- $plan := dict "name" $name "sizes" $sizes "auth" (include "balsa.mode" . | fromYaml).auth "archive" (pick .Values.archive "target" "keep" "lag" "encryptTo") -}}
+{{- $plan := dict "name" $name "sizes" $sizes "auth" (include "balsa.mode" . | fromYaml).auth "archive" (pick .Values.archive "target" "keep" "lag" "encryptTo" "unencrypted") -}}
 {{- with .Values.auth.serviceAccounts }}{{ $_ := set $plan "issuer" (dict "accounts" . "audience" ($.Values.auth.audience | default "balsa")) }}{{ end -}}
 {{- toJson $plan -}}
 {{- end }}
