@@ -204,8 +204,8 @@ const ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
 
 const READS =
   /^(get|history|changes|count|watch|top|du|health|clients|members|user|role|check|completion)$|\b(ls|keys|status|show|slow|verify|explain)$|^archive (log|get)$/
-/** They run until they are stopped. For the settings of `serve`, see test/packages/entry-points.slow.test.ts. */
-const PROGRAMS = /^(serve|shell|chaos|maelstrom)$/
+/** They run until they are stopped, or take a node's settings. For those, see test/packages/entry-points.slow.test.ts. */
+const PROGRAMS = /^(init|serve|shell|chaos|maelstrom)$/
 
 /** The words of a command line, with its variables replaced. */
 async function expand(line: string, endpoint: string, given: Record<string, string>): Promise<string[]> {

@@ -67,7 +67,7 @@ archive:
   lag: 5s
   # Public age keys (age1…) to encrypt to. Emptying the list does not turn encryption off.
   encryptTo: []
-  # Turns it off, if the list is empty. A target that holds a stopped archive, as after a restore, needs one of the two.
+  # Turns it off. A target that holds a stopped archive, as after a restore, needs one of the two.
   unencrypted: false
   # Variables for nodes and restore jobs, such as { AWS_REGION: eu-west-1 }.
   env: {}

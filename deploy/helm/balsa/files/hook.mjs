@@ -145,7 +145,7 @@ const TASKS = {
     await retry(removeDeparting)
     const { target, keep, lag, encryptTo = [], unencrypted } = plan.archive
     const flags = ['--keep', keep, '--archive-lag', lag, ...encryptTo.flatMap((key) => ['--encrypt-to', key])]
-    if (unencrypted && encryptTo.length === 0) flags.push('--no-encryption')
+    if (unencrypted) flags.push('--no-encryption')
     // This fails until the rollout has given the leader access to the target, and all nodes support encryption.
     if (target) await retry(() => balsa('archive', 'start', target, ...flags))
   },

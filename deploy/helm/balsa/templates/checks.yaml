@@ -12,6 +12,9 @@
 {{- if and .Values.archive.encryptTo (not .Values.archive.target) }}
 {{- fail "archive.encryptTo requires archive.target. For an archive that you start by hand, pass --encrypt-to to `balsa archive start`" }}
 {{- end }}
+{{- if and .Values.archive.unencrypted (or .Values.archive.encryptTo (not .Values.archive.target)) }}
+{{- fail "archive.unencrypted requires archive.target, and an empty archive.encryptTo" }}
+{{- end }}
 {{- $hasSchedule := or (ne (.Values.archive.keep | default "30d") "30d") (ne (.Values.archive.lag | default "5s") "5s") }}
 {{- if and $hasSchedule (not .Values.archive.target) }}
 {{- fail "archive.keep and archive.lag require archive.target. For an archive that you start by hand, leave them at 30d and 5s, and pass --keep and --archive-lag to `balsa archive start`" }}
