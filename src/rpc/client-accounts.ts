@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net'
 import type { Clock, Timer } from '../common/clock.ts'
 import { CLIENT_NAME_HEADER, type ClientApi, MAX_CLIENT_NAME_LENGTH } from '../wire/admin/clients.ts'
-import { isFromThisMachine } from './caller-headers.ts'
+import { isFromThisMachine } from './local-calls.ts'
 import type { Headers } from './http2/headers.ts'
 
 /** The totals of active accounts are marked at this interval. Rates cover the time since the oldest mark. */

@@ -9,13 +9,13 @@ import {
   CALLER_ADDRESS_HEADER,
   callerOf,
   isFromNode,
-  isLocalCall,
   NEEDS_LOGIN_HEADER,
   needsLeader,
   traceIn,
   tagIn,
   triesOtherNodes,
 } from './caller-headers.ts'
+import { isLocalCall } from './local-calls.ts'
 import { type ClientAccount, type ClientAccounts, nextConnectionNumber } from './client-accounts.ts'
 import { handlersOf } from './grpc-js-handlers.ts'
 import { Connection, type ConnectionOptions } from './http2/connection.ts'
