@@ -47,7 +47,7 @@ async function startNode(cwd: string, flags: string[] = []) {
 
 async function useLibrary(project: string, node: Command = [process.execPath]): Promise<void> {
   writeFileSync(join(project, 'job.mjs'), JOB_PROGRAM)
-  assert.deepEqual(JSON.parse(await run(project, ...node, 'job.mjs')), { runs: 1, levelDbs: 2 })
+  assert.deepEqual(JSON.parse(await run(project, ...node, 'job.mjs')), { runs: 1, levelDbs: 1 })
   writeFileSync(join(project, 'lazy.mjs'), LAZY_PROGRAM)
   const loaded = await run(project, ...node, 'lazy.mjs')
   for (const name of ['aws', 'open-telemetry', 'x509', 'yauzl']) assert.ok(loaded.includes(name), name)
