@@ -32,7 +32,7 @@ async function install(cluster: Installation, tag: string): Promise<void> {
   const hosts = 'balsa=balsa.balsa.svc,*.balsa-peers.balsa.svc,*.balsa-peers,localhost'
   const cli = join(ROOT, 'dist', 'cli', 'main.js')
   await cluster.lab.run('node', [cli, 'certs', 'init', '--dir', certs, '--node', hosts, '--client', 'app'])
-  await apply(cluster, 'deploy/kubernetes', tag)
+  await apply(cluster, 'deploy/kubernetes/tls', tag)
   for (const [secret, name] of Object.entries({ 'balsa-tls': 'balsa', app: 'client-app' })) {
     const files = [`${certs}/ca.crt`, `tls.crt=${certs}/${name}.crt`, `tls.key=${certs}/${name}.key`]
     await cluster.kubectl('create', 'secret', 'generic', secret, `--from-file=${files.join()}`)
@@ -82,8 +82,9 @@ export async function upgradeManifests(
   await cluster.startClient(old.tag, {})
   await lab.sleep(OBSERVATION_MS)
 
+  await assert.rejects(apply(cluster, 'deploy/kubernetes', tag), /Apply the subdirectory tls/)
   lab.print('the manifests with TLS, by mistake')
-  await apply(cluster, 'deploy/kubernetes', tag)
+  await apply(cluster, 'deploy/kubernetes/tls', tag)
   await lab.until('a pod that waits for its Secret', async () =>
     assert.match(await cluster.kubectl('events', '--for=pod/balsa-2'), /"balsa-tls" not found/),
   )
@@ -91,7 +92,7 @@ export async function upgradeManifests(
   assert.deepEqual(ready, ['balsa-0', 'balsa-1'])
 
   for (const [what, change, image] of [
-    ['the upgrade', () => apply(cluster, 'deploy/kubernetes-insecure', tag), tag],
+    ['the upgrade', () => apply(cluster, 'deploy/kubernetes/insecure', tag), tag],
     ['a rollback', applyOld, old.tag],
   ] as const) {
     lab.print(what)

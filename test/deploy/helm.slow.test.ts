@@ -142,7 +142,7 @@ describe('the Helm chart', needs(program('helm')), () => {
       ).spec!
       return { selector, serviceName, podManagementPolicy, volumeClaimTemplates }
     }
-    assert.deepEqual(immutable(render()), immutable(readManifests('deploy/kubernetes/stateful-set.yaml')))
+    assert.deepEqual(immutable(render()), immutable(readManifests('deploy/kubernetes/tls/stateful-set.yaml')))
   })
 
   it('generates a certificate for every pod that scaling can add', () => {

@@ -17,7 +17,7 @@ import {
   type Manifest,
 } from './support/manifests.ts'
 
-const DIR = 'deploy/kubernetes'
+const DIR = 'deploy/kubernetes/tls'
 const kustomization = readYaml(`${DIR}/kustomization.yaml`) as Kustomization
 const manifests = kustomization.resources.flatMap((file) => readManifests(`${DIR}/${file}`))
 
@@ -99,7 +99,7 @@ describe('deploy/kubernetes', () => {
   })
 
   it('has a variant that removes all of TLS', () => {
-    const { patches } = readYaml(`${DIR}-insecure/kustomization.yaml`) as { patches: { patch: string }[] }
+    const { patches } = readYaml(`${DIR}/../insecure/kustomization.yaml`) as { patches: { patch: string }[] }
     const { env } = (parse(patches[0]!.patch) as StatefulSet).spec!.template.spec!.containers[0]!
     const deletions = container.env!.flatMap(({ name }) =>
       /TLS/.test(name) ? { name, $patch: 'delete' } : [],

@@ -1,9 +1,9 @@
-# ../kubernetes without TLS, for a private network or a service mesh. Any pod that the network policy admits can read and
+# ../tls without TLS, for a private network or a service mesh. Any pod that the network policy admits can read and
 # change all data. A running cluster cannot switch between the two, because a port cannot mix TLS and plaintext.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
-  - ../kubernetes
+  - ../tls
 patches:
   - patch: |
       apiVersion: apps/v1
