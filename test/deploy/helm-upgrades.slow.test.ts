@@ -92,7 +92,7 @@ describe("the chart's mode", needs(program('helm')), () => {
   }
 
   it('stays closed to callers without a certificate, also when it takes over the manifests', async () => {
-    for (const objects of [installed(CERTIFICATES), readManifests('deploy/kubernetes/stateful-set.yaml')])
+    for (const objects of [installed(CERTIFICATES), readManifests('deploy/kubernetes/tls/stateful-set.yaml')])
       assert.deepEqual(modeOf(await upgrade(objects)), CERTIFICATES)
   })
 
@@ -104,11 +104,30 @@ describe("the chart's mode", needs(program('helm')), () => {
     assert.deepEqual(modeOf(await upgrade(stopped, secure)), SECURE)
   })
 
+  it('becomes secure only after the upgrade from 0.7.0, because its nodes would not start', async () => {
+    const secure = 'tls.enabled=true,auth.enabled=true,insecure=false'
+    const stop = (objects: Manifest[]) => upgrade(objects, 'maintenance.task=stop')
+    for (const old of [released(PLAIN), released(OPEN_TLS)]) {
+      for (const objects of [old, await stop(await stop(old))])
+        await assert.rejects(upgrade(objects, secure), /Finish the upgrade/)
+      assert.deepEqual(modeOf(await upgrade(await stop(await upgrade(await stop(old))), secure)), SECURE)
+    }
+  })
+
+  it('outlasts the loss of the StatefulSet and all volumes', async () => {
+    assert.deepEqual(
+      modeOf(await upgrade([find<Manifest>(installed(PLAIN), 'ConfigMap', 'balsa-cluster')])),
+      PLAIN,
+    )
+    await assert.rejects(upgrade([]), /cannot look up/)
+  })
+
   it('never replaces the Secrets of an upgrade that forgot its values', async () => {
     for (const section of ['tls', 'auth']) {
       const own = `${section}.existingSecret=mine`
       const objects = installed(SECURE, `--set=${own}`)
-      await assert.rejects(upgrade(objects), /uses the Secret mine/)
+      for (const set of ['', `${section}.enabled=true`])
+        await assert.rejects(upgrade(objects, set), /uses the Secret mine/)
       await upgrade(objects, own)
     }
   })

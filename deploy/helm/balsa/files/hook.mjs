@@ -147,6 +147,8 @@ const TASKS = {
     const flags = ['--keep', keep, '--archive-lag', lag, ...encryptTo.flatMap((key) => ['--encrypt-to', key])]
     if (unencrypted) flags.push('--no-encryption')
     // This fails until the rollout has given the leader access to the target, and all nodes support encryption.
+    if (target && encryptTo.length === 0 && !unencrypted)
+      console.log('if the target already holds an archive, set archive.encryptTo or archive.unencrypted')
     if (target) await retry(() => balsa('archive', 'start', target, ...flags))
   },
 

@@ -20,13 +20,15 @@ not set stays as it is installed, because a new default would lock out its appli
   {{- fail "the chart cannot look up how this installation is protected, so it requires tls.enabled and auth.enabled. For a new installation, set both to true. For an existing one, set what it runs with, and add insecure=true if it has no TLS, or neither access control nor tls.clientAuth" -}}
 {{- else if and (not $mode.tls) (not $mode.insecure) -}}
   {{- fail "running without TLS requires insecure=true, because any pod that reaches a node can then read and change all data" -}}
+{{- else if and $installed.isOpenRelease (not $mode.insecure) (not $mode.clientAuth) -}}
+  {{- fail "these nodes have only run an earlier release, which served every caller, and would not start without insecure=true. Finish the upgrade in the installed mode, and then secure the cluster in a second step" -}}
 {{- end -}}
 
 {{- range $key, $suffix := dict "tls" "tls" "auth" "root" -}}
   {{- $secret := (get $values $key).existingSecret | default (printf "%s-%s" $name $suffix) -}}
   {{- $before := get $installed (print $suffix "Secret") | default $secret -}}
   {{- /* A generated Secret would replace the CA or the password in a release that only forgot its values. */ -}}
-  {{- if and (get $mode $key) (ne $before $secret) (not (get $values $key).existingSecret) (not (get $given $key)) -}}
+  {{- if and (get $mode $key) (ne $before $secret) (not (get $values $key).existingSecret) (not (and (get $given $key) $installed.isStopped)) -}}
     {{- fail (printf "this installation uses the Secret %s: add --reuse-values, or set %s.existingSecret" $before $key) -}}
   {{- end -}}
   {{- if get $mode $key }}{{ $_ := set $mode (print $suffix "Secret") $secret }}{{ end -}}
@@ -34,7 +36,12 @@ not set stays as it is installed, because a new default would lock out its appli
 {{- toYaml $mode -}}
 {{- end }}
 
-{{/* The same for what is installed, or { isNew }, which is false if there may be an installation whose mode is unknown. */}}
+{{/*
+The same for what is installed, with these fields in addition:
+  isNew          false if there may be an installation, even if its mode is unknown
+  isStopped      a maintenance task has stopped the nodes
+  isOpenRelease  the nodes last ran 0.7.0, and served callers without a certificate or a login
+*/}}
 {{- define "balsa.installedMode" -}}
 {{- $name := include "balsa.name" . -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
@@ -46,11 +53,14 @@ not set stays as it is installed, because a new default would lock out its appli
   {{- /* 0.7.0 has no such variable, and served everyone whom nothing else kept out. */ -}}
   {{- $wasOpen := not (and $mode.tls (or $mode.auth $mode.clientAuth)) -}}
   {{- $_ := set $mode "insecure" (hasKey $env "BALSA_INSECURE" | ternary (eq (get $env "BALSA_INSECURE") "on") $wasOpen) -}}
+  {{- $isOpen := and (not (hasKey $env "BALSA_INSECURE")) (not $mode.auth) (not $mode.clientAuth) -}}
+  {{- $_ := set $mode "isOpenRelease" (or $isOpen (hasKey (.metadata.annotations | default dict) "balsa/open-release")) -}}
+  {{- $_ := set $mode "isStopped" (not .spec.replicas) -}}
   {{- range $pod.volumes }}{{ if eq .name "tls" }}{{ $_ := set $mode "tlsSecret" (dig "secret" "secretName" "" .) }}{{ end }}{{ end -}}
   {{- toYaml $mode -}}
 {{- else -}}
   {{- $claims := include "balsa.claims" . | fromYaml -}}
-  {{- if $claims.nodes -}}
+  {{- if or $claims.nodes .Release.IsUpgrade -}}
     {{- $kept := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-cluster" $name) -}}
     {{- set (dig "metadata" "annotations" "balsa/mode" "{}" $kept | fromJson) "isNew" false | toYaml -}}
   {{- else -}}

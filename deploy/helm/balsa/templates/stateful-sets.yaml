@@ -10,7 +10,12 @@ metadata:
   labels:
     app.kubernetes.io/name: {{ .name }}
     {{- include "balsa.labels" $ | nindent 4 }}
-  annotations: { balsa/pod-hash: {{ quote $podHash }} }
+  annotations:
+    balsa/pod-hash: {{ quote $podHash }}
+    {{- if and $.Values.maintenance.task (include "balsa.installedMode" $ | fromYaml).isOpenRelease }}
+    # No node runs the new release during this task.
+    balsa/open-release: "true"
+    {{- end }}
 spec:
   serviceName: {{ .name }}-peers
   replicas: {{ if $.Values.maintenance.task }}0{{ else }}{{ .size }}{{ end }}
