@@ -43,7 +43,7 @@ export function misspelledVariables(
     if (known.includes(name)) return []
     if (own.has(visible))
       return `the environment variable name ${visible} contains ${describeInvisible(name)}; remove it`
-    const intended = suggestVariable(visible, known) ?? ''
+    const intended = suggestVariable(visible, known, [...own.keys()]) ?? ''
     const flag = own.get(intended)
     if (flag === undefined || (LOGIN_FLAGS.includes(flag) ? LOGIN_FLAGS : [flag]).some(isSet)) return []
     return `environment variable ${name} is not a setting: did you mean ${intended}? Rename it, or unset it`
@@ -61,9 +61,23 @@ function variablesOf(flags: readonly string[], reader: 'server' | 'client'): Map
   return new Map(flags.flatMap((flag) => namesOf(flag).map((name) => [name, flag] as const)))
 }
 
-/** A variable with a similar name, apart from a first word such as `NODE`. Any other word makes it somebody else's. */
-function suggestVariable(given: string, known: readonly string[]): string | undefined {
+/**
+ * A variable with a similar name, apart from a first word such as `NODE`. Any other word makes it somebody else's, unless
+ * the setting decides which cluster a node is in, or who can reach it.
+ */
+function suggestVariable(
+  given: string,
+  known: readonly string[],
+  own: readonly string[],
+): string | undefined {
   if (/^BALSA_[UGP]ID$/.test(given)) return undefined
   const stripped = given.replace(/^BALSA_(NODE|SERVER|CLIENT|CLUSTER|INITIAL)_/, 'BALSA_')
-  return ALIASES[given] ?? nearest(given, known) ?? known.find((name) => name === stripped)
+  const similar = ALIASES[given] ?? nearest(given, known) ?? known.find((name) => name === stripped)
+  if (similar !== undefined && own.includes(similar)) return similar
+  const words = given.split('_')
+  const contained = own.filter(
+    (name) =>
+      /_(JOIN|PEERS|TLS_CLIENT_AUTH)$/.test(name) && name.split('_').every((word) => words.includes(word)),
+  )
+  return contained.sort((a, b) => b.length - a.length)[0]
 }

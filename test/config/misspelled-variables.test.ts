@@ -20,6 +20,12 @@ describe('a misspelled variable', () => {
     for (const [name, setting] of Object.entries({
       ...{ BALSA_HARTBEAT_MS: 'BALSA_HEARTBEAT_MS', BALSA_LISTEN_PORT: 'BALSA_LISTEN' },
       ...{ BALSA_NODE_ID: 'BALSA_ID', BALSA_NAME: 'BALSA_ID', BALSA_NODE_NAME: 'BALSA_ID' },
+      ...{
+        BALSA_SEED_PEERS: 'BALSA_PEERS',
+        BALSA_AUTO_JOIN: 'BALSA_JOIN',
+        BALSA_JOIN_ENDPOINTS: 'BALSA_JOIN',
+      },
+      BALSA_TLS_REQUIRE_CLIENT_AUTH: 'BALSA_TLS_CLIENT_AUTH',
       ...{ BALSA_DATA_DIR: 'BALSA_DATA', BALSA_PEER_LISTEN_ADDRESS: 'BALSA_PEER_LISTEN' },
       ...{ BALSA_USER_NAME: 'BALSA_USER', BALSA_CONFIG_FILE: 'BALSA_CONFIG' },
     }))
