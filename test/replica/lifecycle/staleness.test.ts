@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Rng } from '../../../campaigns/sim/engine/rng.ts'
 import { conditionsOf, healthOf } from '../../../src/replica/health/conditions.ts'
+import { RecentWait } from '../../../src/replica/lifecycle/recent-wait.ts'
 import { STALE_MESSAGE, Staleness } from '../../../src/replica/lifecycle/staleness.ts'
 import { memberChange } from '../../../src/wire/admin/members.ts'
 import { SimulatedCluster } from '../support/simulated-cluster.ts'
@@ -303,6 +304,13 @@ describe('no node is stale', () => {
           for (const id of cluster.ids) assert.equal(cluster.replica(id).view().notReady, undefined)
         }
       }))
+
+  it('if all state stores hang, and the leader says that it is behind, but reports no wait', (t) =>
+    SimulatedCluster.run(3, SETTINGS, (cluster) => {
+      t.mock.getter(RecentWait.prototype, 'ms', () => 0)
+      for (const id of cluster.ids) cluster.hangDisk(id, 'state')
+      assert.deepEqual(writeFor(cluster, 20_000), [])
+    }))
 
   it('during an election, or after its own pause', () =>
     SimulatedCluster.run(3, SETTINGS, (cluster) => {
