@@ -4,7 +4,7 @@ import { OldLevel } from './old-levels.ts'
 import { prefixBytes, Prefix, damaged, readRecord, sealedRecord } from './layout.ts'
 import type { KvLimits } from './limits.ts'
 import { SetHash, ElementKind } from './set-hash.ts'
-import { SortedIds } from './sorted-ids.ts'
+import { SortedSet } from '../common/sorted-set.ts'
 import type { StateChange, StateReader, HeldLease, LeaseListener } from './types.ts'
 import { type ErrorDetail, invalid, refusal, refusalFor } from '../wire/errors/error-detail.ts'
 import { type LeaseOwner, leaseOwner } from '../wire/keys/leases.ts'
@@ -53,7 +53,7 @@ export class Leases {
   readonly #limits: KvLimits
   readonly #hash = new SetHash()
   readonly #leases = new Map<bigint, Lease>()
-  readonly #ids = new SortedIds()
+  readonly #ids = new SortedSet<bigint>()
   readonly #keyless = new Set<Lease>()
   /** Keyed by cell. */
   readonly #keys = new Map<number, LeasedKey>()

@@ -1,5 +1,5 @@
 import { type KeyRange, prefixEnd } from '../../wire/keys/range.ts'
-import { SortedIds } from '../sorted-ids.ts'
+import { SortedSet } from '../../common/sorted-set.ts'
 import type { KeyIndex } from './key-index.ts'
 
 /** Shorter queues are cheap to scan. */
@@ -22,9 +22,9 @@ interface Queue {
   readonly from: Uint8Array
   readonly to: Uint8Array
   /** For each key, its create revision in the high bits and its cell in the low 32 bits. */
-  readonly ids: SortedIds
+  readonly ids: SortedSet<bigint>
   /** The same without the keys that have turned out to be readers. Undefined until a read omits those. */
-  others: SortedIds | undefined
+  others: SortedSet<bigint> | undefined
   size: number
   idleWrites: number
 }
@@ -94,7 +94,7 @@ export class CreationOrder {
     if (size < MIN_KEYS || size > MAX_KEYS) return undefined
     // The bounds are copied so that they do not keep a request's buffer alive.
     const bounds = { from: Uint8Array.from(from), to: Uint8Array.from(to) }
-    const queue = { ...bounds, ids: new SortedIds(), others: undefined, size, idleWrites: 0 }
+    const queue = { ...bounds, ids: new SortedSet<bigint>(), others: undefined, size, idleWrites: 0 }
     for (const cells of this.#index.within(range, false, false))
       for (const cell of cells) queue.ids.add(this.#idOf(cell))
     this.#queues.push(queue)
@@ -107,7 +107,7 @@ export class CreationOrder {
 }
 
 /** Stops at one more than `MAX_MATCHES`. */
-function idsWithin(ids: SortedIds, min: number, max: number): bigint[] {
+function idsWithin(ids: SortedSet<bigint>, min: number, max: number): bigint[] {
   const end = BigInt(max + 1) << 32n
   const found: bigint[] = []
   // No cell is 0, so this does not skip any key created at `min`.
@@ -123,7 +123,7 @@ function withoutReaders(
   isReader: (cell: number) => boolean,
 ): bigint[] | undefined {
   if (queue.others === undefined) {
-    queue.others = new SortedIds()
+    queue.others = new SortedSet<bigint>()
     for (const id of queue.ids.after(0n)) queue.others.add(id)
   }
   const candidates = idsWithin(queue.others, min, max - 1)
