@@ -196,6 +196,10 @@ export class WatchedMachine implements StateMachine {
     return this.#machine.keysOf(lease)
   }
 
+  keyPageOf(...args: Parameters<StateMachine['keyPageOf']>): ReturnType<StateMachine['keyPageOf']> {
+    return this.#machine.keyPageOf(...args)
+  }
+
   forbiddenKeys(lease: HeldLease, reach: KeyRangeSet | undefined): readonly Uint8Array[] {
     return this.#machine.forbiddenKeys(lease, reach)
   }

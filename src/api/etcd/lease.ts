@@ -4,6 +4,7 @@ import {
   leaseId,
   type LeasePage,
   leasePages,
+  leaseWithKeys,
   type LeaseQuery,
   type LeaseStatus,
 } from '../../wire/keys/leases.ts'
@@ -68,7 +69,8 @@ export function leaseMethods(node: EtcdNode): Readonly<Record<string, MethodHand
     async LeaseTimeToLive(request: LeaseRequest & { readonly keys: boolean }, caller) {
       await node.whenReplayed()
       const query = { leases: [idOf(request)], keys: request.keys, renew: false }
-      const [status] = query.leases[0] === 0n ? [] : await leaseStatuses(node, query, caller)
+      const read = (page: LeaseQuery): Promise<LeasePage | undefined> => readLeases(node, page, caller)
+      const status = query.leases[0] === 0n ? undefined : await leaseWithKeys(read, query)
       const { ttlMs = 0, leftMs = 0, keys = [] } = status ?? {}
       const response = { header: node.header(), ID: request.ID }
       if (ttlMs === 0) return { ...response, TTL: '-1' }

@@ -11,7 +11,7 @@ import {
   uint,
   unlessZero,
 } from '../encoding/codec.ts'
-import { type Reader, varintSize, WireError, WireType, type Writer } from '../encoding/protobuf.ts'
+import { NO_BYTES, type Reader, varintSize, WireError, WireType, type Writer } from '../encoding/protobuf.ts'
 
 /** The maximum lease id. Clients can choose ids, and etcd's are positive signed 64-bit integers. */
 export const MAX_LEASE_ID = 2n ** 63n - 1n
@@ -124,6 +124,8 @@ export interface LeaseQuery {
   readonly limit?: number | undefined
   /** The list continues after this id. */
   readonly after?: bigint | undefined
+  /** With `keys` and one lease: returns only a page of its keys, those that follow this one. Empty for the first page. */
+  readonly keysAfter?: Uint8Array | undefined
 }
 
 /** The result for one lease. */
@@ -140,7 +142,7 @@ export interface LeaseStatus {
   readonly owner?: LeaseOwner | undefined
 }
 
-/** The leases in a response, and whether more follow. */
+/** The leases in a response, and whether more of them follow, or more keys of the only one. */
 export interface LeasePage {
   readonly leases?: readonly LeaseStatus[] | undefined
   readonly more?: boolean | undefined
@@ -159,6 +161,23 @@ export async function* leasePages(
   }
 }
 
+/** Looks up one lease with all its keys, page by page. Each key that is attached throughout is listed once. */
+export async function leaseWithKeys(
+  request: (query: LeaseQuery) => Promise<LeasePage | undefined>,
+  query: LeaseQuery,
+): Promise<LeaseStatus> {
+  const keys: Uint8Array[] = []
+  for (;;) {
+    const keysAfter = keys.at(-1) ?? NO_BYTES
+    const page = await request({ ...query, keysAfter })
+    const lease = page?.leases?.[0] ?? { ttlMs: 0, leftMs: 0, keys: [] }
+    if (lease.ttlMs === 0) return lease
+    // A node of 0.7.0 returns all keys for every page.
+    for (const key of lease.keys) if (Buffer.compare(key, keysAfter) > 0) keys.push(key)
+    if (page?.more !== true) return { ...lease, keys }
+  }
+}
+
 export const leaseQuery: MessageType<LeaseQuery> = message<LeaseQuery>({
   leases: [1, leaseIds],
   keys: [2, bool],
@@ -166,6 +185,7 @@ export const leaseQuery: MessageType<LeaseQuery> = message<LeaseQuery>({
   etcdRules: [4, unlessZero(bool)],
   limit: [5, unlessZero(uint)],
   after: [6, unlessZero(leaseId)],
+  keysAfter: [7, optional(bytes)],
 })
 
 export const leaseStatus: MessageType<LeaseStatus> = message<LeaseStatus>({

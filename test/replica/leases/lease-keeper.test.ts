@@ -171,7 +171,7 @@ describe('the leader and its leases', () => {
     const count = Math.ceil(KV_LIMITS.maxLeaseBytes / machine.leases.find(7n)!.size) + 1
     leader.query(Array<bigint>(count).fill(7n), false, true)
     assert.deepEqual(leader.responses, ['INVALID_ARGUMENT'])
-    assert.match(leader.reason, /request fewer leases at a time/)
+    assert.match(leader.reason, /request one lease at a time/)
   })
 
   it('defers a renewal while an expiry is in the log: its outcome decides', async () => {
