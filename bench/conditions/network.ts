@@ -8,6 +8,7 @@ import { CLI } from '../command.ts'
 import { WATCH_CLIENTS } from '../watch-clients.ts'
 import { checkLeader, get, put, type Subject, type Trial, warmUp, withSubjects } from './subjects.ts'
 import { atRate, medianOf, oneAtATime, percentilesOf, timed } from './timing.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 type Sites = readonly [a: NodeProcess, b: NodeProcess, c: NodeProcess]
 
@@ -78,7 +79,8 @@ async function measureLibrary(subject: Subject, { scaled, report }: Trial): Prom
     // Like the puts, these calls are measured after a warm-up.
     await Promise.all(
       Array.from({ length: scaled(10) }, async (_, caller) => {
-        for (let i = 0; i < scaled(30); i++) await client.runOnce(`warm-up-${caller}-${i}`, () => {})
+        for (let i = 0; i < scaled(30); i++)
+          await client.runOnce(`warm-up-${caller}-${i}`, () => {}, { rememberMs: DAY_MS })
       }),
     )
     const locks = await oneAtATime(scaled(SAMPLES), async (i) => {
@@ -89,7 +91,9 @@ async function measureLibrary(subject: Subject, { scaled, report }: Trial): Prom
       return lockMs
     })
     report(subject, 'Taking a free lock at A', medianOf(locks))
-    const runs = await oneAtATime(scaled(SAMPLES), (i) => timed(() => client.runOnce(`job-${i}`, () => {})))
+    const runs = await oneAtATime(scaled(SAMPLES), (i) =>
+      timed(() => client.runOnce(`job-${i}`, () => {}, { rememberMs: DAY_MS })),
+    )
     report(subject, '`runOnce` of an empty task at A', medianOf(runs))
   } finally {
     await client.close()

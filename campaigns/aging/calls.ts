@@ -19,7 +19,7 @@ export const COMMANDS: Readonly<Record<Growth, readonly string[]>> = {
     'lock report -- true',
     'lock ls',
     'elect leader --value a -- true',
-    'once $OUT -- true',
+    'once $OUT --remember 1d -- true',
     'job ls',
     'lease ls',
     'status --disk',

@@ -5,6 +5,7 @@ import { until } from '../../test/support/until.ts'
 import type { Example } from './examples.ts'
 import { Program } from './program.ts'
 import type { SecureCluster } from './secure-cluster.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 const LOCK = 'examples/lock'
 const DONE = 'the job is done'
@@ -25,7 +26,7 @@ export interface Scene {
 export async function shareLock(scene: Scene): Promise<void> {
   const { cluster, examples, signal } = scene
   const id = 'examples/jobs/library'
-  assert.equal((await cluster.client.runOnce(id, () => {}, LONG_LEASE)).ran, true)
+  assert.equal((await cluster.client.runOnce(id, () => {}, { rememberMs: DAY_MS, ...LONG_LEASE })).ran, true)
   await using first = await cluster.client.lock(LOCK, LONG_LEASE)
   const programs: Program[] = []
   for (const example of examples) {
@@ -78,7 +79,7 @@ export async function shareJob(scene: Scene, runner: Example): Promise<void> {
   }
 
   const [{ ran }] = await Promise.all([
-    cluster.client.runOnce(id, () => {}, { ...LONG_LEASE, signal }),
+    cluster.client.runOnce(id, () => {}, { rememberMs: DAY_MS, ...LONG_LEASE, signal }),
     finish(),
   ])
   assert.equal(ran, false)
@@ -123,7 +124,10 @@ export async function loseLeases(scene: Scene): Promise<void> {
     const token = tokenIn(await program.line(1), 'running the job')
     for await (const { lease } of client.scan({ prefix: `${id}/` })) await client.revokeLease(lease!)
     await program.exits(1)
-    const { result } = await client.runOnce(id, (lock) => lock.token > token, LONG_LEASE)
+    const { result } = await client.runOnce(id, (lock) => lock.token > token, {
+      rememberMs: DAY_MS,
+      ...LONG_LEASE,
+    })
     assert.equal(result, true)
   }
   await Promise.all(scene.examples.map(lose))

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { BalsaClient } from '../../src/index.ts'
 import { until } from '../../test/support/until.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 /** How long a lock's holder or a job works, so that a second one would overlap it. */
 const WORK_MS = 20
@@ -106,12 +107,16 @@ export class Workload {
   }
 
   async #runJob({ client, counts }: Application, id: string): Promise<boolean> {
-    const { ran } = await client.runOnce(id, async () => {
-      assert.ok(!this.#jobs.has(id), `${id} ran twice`)
-      this.#jobs.add(id)
-      await sleep(WORK_MS)
-      counts.jobs++
-    })
+    const { ran } = await client.runOnce(
+      id,
+      async () => {
+        assert.ok(!this.#jobs.has(id), `${id} ran twice`)
+        this.#jobs.add(id)
+        await sleep(WORK_MS)
+        counts.jobs++
+      },
+      { rememberMs: DAY_MS },
+    )
     return ran
   }
 

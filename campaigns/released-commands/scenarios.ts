@@ -11,6 +11,7 @@ import {
   TTL_MS,
   valueOf,
 } from './testbed.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 export interface Step extends Tolerance {
   readonly line: string
@@ -140,24 +141,24 @@ export const SCENARIOS: readonly Scenario[] = [
     'move app/docs/21/ app/moved/ --overwrite --keep-ttl',
   ]),
   scenario('jobs and locks', { sizes: ['small'] }, [
-    'once app/jobs/finished -- echo ran',
-    'once app/jobs/finished -- echo ran again',
-    fails('once app/jobs/failed -- false'),
+    'once app/jobs/finished --remember 1d -- echo ran',
+    'once app/jobs/finished --remember 1d -- echo ran again',
+    fails('once app/jobs/failed --remember 1d -- false'),
     async ({ client }) => {
       await new Promise<void>((started, reject) => {
         const task = (): Promise<never> => new Promise(() => started())
-        client.runOnce('app/jobs/running', task, { ttlMs: TTL_MS }).catch(reject)
+        client.runOnce('app/jobs/running', task, { rememberMs: DAY_MS, ttlMs: TTL_MS }).catch(reject)
       })
     },
     'job ls app/',
     'job ls app/ --state failed --json',
     'job ls app/ --state running --json',
     'lock ls --json',
-    fails('once app/jobs/running --wait 0s -- echo ran', 75),
+    fails('once app/jobs/running --remember 1d --wait 0s -- echo ran', 75),
     'job forget app/jobs/finished',
     'lock app/lock -- echo ran',
     'elect app/leader --value a -- echo ran',
-    'once app/jobs/plain --no-details -- echo ran',
+    'once app/jobs/plain --remember 1d --no-details -- echo ran',
   ]),
   scenario('backups', { conditions: ADMINISTRATIVE.conditions }, [
     ({ directory, variables }) => void variables.set('ARCHIVE', `${directory}/archive`),

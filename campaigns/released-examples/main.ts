@@ -12,6 +12,7 @@ import {
 } from '../../test/example-effects/scenario.ts'
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts'
 import { buildPrevious, PREVIOUS } from '../release/previous.ts'
+import { withUpgradeSteps } from '../release/upgrade-steps.ts'
 import { CORRECTIONS, differencesOf } from './differences.ts'
 
 const command = new Command('npm run campaign -- released-examples')
@@ -53,5 +54,6 @@ async function compare(example: Example, fault: Fault): Promise<string[]> {
   // Two failures would be equal, and prove nothing.
   if (fault === 'none' && before.exits.some((exit) => exit !== '0'))
     throw new Error(`it fails with its own library (${before.exits.join(', ')}): check its driver`)
-  return differencesOf(before, await runScenario(example, fault, ROOT), fault)
+  const upgraded = { ...example, code: withUpgradeSteps(example.code) }
+  return differencesOf(before, await runScenario(upgraded, fault, ROOT), fault)
 }

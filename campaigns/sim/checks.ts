@@ -88,6 +88,8 @@ export const CHECKS = {
   },
   'a blocking job': { mode: 'swarm' },
   'a hanging job': { mode: 'swarm' },
+  'a job in an outage': { mode: 'swarm' },
+  'a cloned client': { mode: 'swarm' },
   'locks in a full store': { mode: 'swarm' },
   'a suspended client': {
     mode: 'swarm',

@@ -7,6 +7,8 @@ import { makeMistake } from './self-repair/mistakes.ts'
 import { abandonSession, isOverResponseBudget } from './swarm/abandoned-session.ts'
 import { expectBlockingJobOnce } from './swarm/blocking-job.ts'
 import { FullStore } from './swarm/full-store.ts'
+import { expectClonesApart } from './swarm/cloned-client.ts'
+import { expectJobAfterOutage } from './swarm/job-in-outage.ts'
 import { expectHangingJobReplaced } from './swarm/hanging-job.ts'
 import { problemOf } from './verdict.ts'
 import type { TraceLine } from './trace.ts'
@@ -185,6 +187,8 @@ class Run {
     if (world.plan.swarm?.features.has('low-memory')) this.#expectWatchesAtEveryNode()
     if (world.swarm?.jobs !== undefined && world.breach === undefined) expectBlockingJobOnce(world)
     if (world.swarm?.jobs !== undefined && world.breach === undefined) expectHangingJobReplaced(world)
+    if (world.swarm?.jobs !== undefined && world.breach === undefined) expectJobAfterOutage(world)
+    if (world.swarm?.jobs !== undefined && world.breach === undefined) expectClonesApart(world)
     if (hasBandwidth && world.breach === undefined) expectCatchUpOverFullUplink(world)
     if (hasBandwidth && world.breach === undefined) new HeavyWriters(world).expectLocksKept()
     if (world.plan.swarm?.features.has('suspended-client') && world.breach === undefined)

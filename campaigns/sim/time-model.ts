@@ -118,12 +118,12 @@ export class TimeModel {
       }
       expect(seen !== undefined || !isWritten, 'is refused')
       if (point === undefined || seen === undefined) continue
-      const admitsGaps = seen.revisionBefore === undefined ? seen.approximate : seen.incomplete === true
+      const admitsGaps = seen.revisionAfter === undefined ? seen.approximate : seen.incomplete === true
       expect(!seen.ambiguous, 'is ambiguous')
-      expect(seen.approximate || timeOf(seen.revision) <= atMs, 'returns a later write as exact')
-      expect(timeOf(seen.revisionBefore ?? seen.revision) <= atMs, 'rolls back to a later write')
-      expect(timeOf(seen.revision) <= atMs + TOLERANCE_MS, 'is far too late')
-      expect(!isWritten || seen.revision >= revision || admitsGaps, 'silently lacks it')
+      const { revisionAfter = seen.revision } = seen
+      expect(timeOf(seen.revision) <= atMs, 'returns a later write')
+      expect(timeOf(revisionAfter) <= atMs + TOLERANCE_MS, 'names a revision that is far too late')
+      expect(!isWritten || revisionAfter >= revision || admitsGaps, 'silently lacks it')
       expect(point.revisionBefore < revision, 'omits it from the changes since then')
     }
   }

@@ -19,7 +19,7 @@ await withLease(async (lease) => {
 })
 
 await withLease(async (lease) => {
-  const job = await locks('StartJob', { id, lease }, Infinity)
+  const job = await locks('StartJob', { id, lease, rememberForever: true }, Infinity)
   if (job.decision === 'JOB_DECISION_RUN') {
     await work(`running the job with token ${job.token}`)
     await locks('FinishJob', { handle: job.handle, succeeded: true })

@@ -25,7 +25,7 @@ def main(job_id: str) -> None:
         call(locks.Unlock, pb.UnlockRequest(name="examples/lock", lease=lease))
 
     with renewed_lease(kv) as lease:
-        job = wait(locks.StartJob, pb.StartJobRequest(id=job_id, lease=lease))
+        job = wait(locks.StartJob, pb.StartJobRequest(id=job_id, lease=lease, remember_forever=True))
         if job.decision == pb.JOB_DECISION_RUN:
             work(f"running the job with token {job.token}")
             call(locks.FinishJob, pb.FinishJobRequest(handle=job.handle, succeeded=True))

@@ -13,6 +13,7 @@ import type { QueueDeps } from './locks/queue.ts'
 import { type PagedScan, type Range, rangeAfterKey, rangeToRead, type ScanOptions } from './keys/scan.ts'
 import { resultOf } from './calls/promise.ts'
 import type { ReserveUse } from '../wire/commands/grant-lease.ts'
+import { NO_BYTES } from '../wire/encoding/protobuf.ts'
 import type { RangeQuery } from '../wire/keys/range.ts'
 import type { KeyEntry } from '../wire/types.ts'
 
@@ -57,7 +58,7 @@ export function queueDepsOf(
     },
     ownerOf: (id, timeoutMs, signal) =>
       new Promise((resolve, reject) => {
-        const query = { leases: [BigInt(id)], keys: true, renew: false }
+        const query = { leases: [BigInt(id)], keys: true, keysAfter: NO_BYTES, renew: false }
         requests.queryLeases(query, timeoutMs, ([lease]) => resolve(lease?.owner), reject, { signal })
       }),
     scanCreated: (prefix, span, options) =>

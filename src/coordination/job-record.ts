@@ -18,7 +18,9 @@ const MAX_TIME_MS = Date.UTC(9999, 0)
 /** Of a failure's message, this many characters are kept. */
 const MAX_MESSAGE_LENGTH = 200
 
-export const DEFAULT_REMEMBER_MS = 24 * 3_600_000
+/** The error message for starting a job with such an id. */
+export const ID_ENDS_IN_SLASH =
+  'a job id must not end in a slash: if a variable after it is not set, all runs would share the id'
 
 export const JOB_STATES = Object.freeze(['running', 'done', 'failed'] as const)
 
@@ -58,7 +60,7 @@ export function foreignRecord(id: string): string {
 
 /** An attempt that did not finish a job. */
 export interface JobFailure {
-  /** The start of the error's message. */
+  /** The name and code of the task's error or, on request, the start of its message. */
   readonly message: string
   readonly host: string
   /** When the attempt started, in milliseconds since the Unix epoch. */

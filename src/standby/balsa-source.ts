@@ -106,7 +106,7 @@ export class BalsaSource implements Source {
 function closeOnDisconnect(watch: Watch): void {
   let wasConnected = false
   watch.connectionChanged = () => {
-    if (wasConnected && !watch.connected) watch.close(new UnavailableError('lost connection to the source'))
+    if (wasConnected && !watch.connected) watch.finish(new UnavailableError('lost connection to the source'))
     wasConnected = watch.connected
   }
 }

@@ -41,7 +41,13 @@ async function call(method: string, name: string, address: string, signal?: Abor
     return (await fetch(`http://${address}/${method}`, options).catch(() => undefined))?.ok === true
   }
   using grpc = new LocksClient([address])
-  const request = { name: method === 'Lock' ? name : Buffer.from(name), id: `${name} job`, lock: name, lease }
+  const request = {
+    name: method === 'Lock' ? name : Buffer.from(name),
+    id: `${name} job`,
+    lock: name,
+    lease,
+    rememberMs: 86_400_000,
+  }
   return (await grpc.call(method, request, signal)).error === undefined
 }
 

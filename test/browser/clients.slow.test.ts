@@ -10,6 +10,7 @@ import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
 import { needs } from '../support/needs.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 const MARKUP = '<img src=x>'
 
@@ -105,7 +106,9 @@ describe("the console's pages for operators", needs(BROWSER), () => {
     )
     await using tab = await openConsole(browser, cluster.addresses[0]!, 'locks')
     const locks = tab.page.getByRole('table', { name: 'Locks and elections' })
-    await cluster.client.runOnce('padded', () => locks.getByText('job', { exact: true }).waitFor())
+    await cluster.client.runOnce('padded', () => locks.getByText('job', { exact: true }).waitFor(), {
+      rememberMs: DAY_MS,
+    })
     await locks.getByText('25 of 30 held').click()
     assert.equal(await locks.getByRole('listitem').count(), 25)
     assert.doesNotMatch(await locks.innerText(), /permits=|waiting/)
@@ -125,8 +128,13 @@ describe("the console's pages for operators", needs(BROWSER), () => {
   it('lists the latest jobs under a prefix', async () => {
     const { client } = cluster
     await client.putMany(Array.from({ length: 600 }, (_, i) => [`nightly/${i}/done`, '1'] as const))
-    await assert.rejects(client.runOnce('nightly/1-bad', () => Promise.reject(new Error(MARKUP))))
-    await client.runOnce('nightly/last', () => {})
+    await assert.rejects(
+      client.runOnce('nightly/1-bad', () => Promise.reject(new Error(MARKUP)), {
+        rememberMs: DAY_MS,
+        storeErrorMessage: true,
+      }),
+    )
+    await client.runOnce('nightly/last', () => {}, { rememberMs: DAY_MS })
     await until('the record on the first node', async () => {
       const { jobs } = await callConsole(cluster.addresses[0]!, 'jobs', { prefix: 'nightly/last', from: '' })
       return jobs[0]?.state === 'done'

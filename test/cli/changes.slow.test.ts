@@ -152,7 +152,7 @@ const CALLS: readonly (readonly [line: string, calls: RegExp])[] = [
   ['lock a --ttl 7s --wait 0s --permits 3 -- true', /^(?=.*"ttlMs":7000)(?=.*"waitMs":0)(?=.*"permits":3)/],
   ['lock a --mode shared -- true', /"mode":"shared"/],
   ['lock a --max-hold 8s -- true', /"maxHoldMs":8000/],
-  ['once a --max-hold 8s -- true', /"maxHoldMs":8000/],
+  ['once a --remember 1d --max-hold 8s -- true', /"maxHoldMs":8000/],
   ['once a --ttl 7s --wait 0s --remember 9s -- true', /^(?=.*"ttlMs":7000)(?=.*"waitMs":0)(?=.*:9000)/],
   ['elect a --ttl 7s --wait 0s --value me', /^(?=.*"ttlMs":7000)(?=.*"waitMs":0)(?=.*"me")/],
   ['members add n1 --peer-address n1:8001 --force', /"force":true/],
@@ -178,7 +178,7 @@ const REFUSED: readonly (readonly [line: string, message: RegExp])[] = [
 
 /** What needs damaged data, a second cluster or processes, by the test that sets that up. */
 const ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
-  'cli/keys/times.slow': ['export --at --revision'],
+  'cli/keys/times.slow': ['export --at --revision', 'watch --batch'],
   'api/etcd/snapshot.slow': ['backup --disable-auth'],
   'api/etcd/snapshot-restore.slow': ['restore --final --root-password'],
   'chaos/local.slow': ['cluster start --relay'],

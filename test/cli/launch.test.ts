@@ -101,7 +101,18 @@ describe('a command on Windows', needs('windows'), () => {
   for (const command of ['lock', 'once', 'elect'])
     it(`is refused before ${command} connects`, async () => {
       const world = fakeWorld()
-      assert.equal(await world.run('--json', command, 'name', '--', batchFile().file, 'a&b'), 2)
+      assert.equal(
+        await world.run(
+          '--json',
+          command,
+          'name',
+          ...(command === 'once' ? ['--remember', '1d'] : []),
+          '--',
+          batchFile().file,
+          'a&b',
+        ),
+        2,
+      )
       assert.match(world.stderr.text, /"code":"NEEDS_SHELL"/)
       assert.deepEqual(world.connections, [])
     })

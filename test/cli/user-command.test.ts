@@ -40,7 +40,7 @@ describe("a user's command without --", () => {
     }
   })
 
-  for (const wrapper of ['once', 'lock', 'elect']) {
+  for (const wrapper of ['once --remember 1d', 'lock', 'elect']) {
     it(`is refused by ${wrapper} if an option after it would keep it from running`, async () => {
       const helps = ['-h', '-h db1 shop', 'a --help', '-hdb1', '-h127.0.0.1', '-V', '-V1.2', '--version']
       for (const tail of [...helps, '--json -h', '-h -- a', '-a', '--times', '--key=secret']) {
@@ -77,7 +77,11 @@ describe("a user's command without --", () => {
     it(`leaves the help of ${wrapper} alone`, async () => {
       for (const line of [`${wrapper} --help`, `${wrapper} NAME -h`, `help ${wrapper} NAME COMMAND`]) {
         const { exitCode, text } = await run(line)
-        assert.deepEqual([exitCode, text.startsWith(`Usage: balsa ${wrapper}`)], [0, true], line)
+        assert.deepEqual(
+          [exitCode, text.startsWith(`Usage: balsa ${wrapper.split(' ')[0]}`)],
+          [0, true],
+          line,
+        )
       }
     })
   }

@@ -5,6 +5,7 @@ import { BalsaClient, type Lock } from '../../src/index.ts'
 import { countSurvivors } from '../support/garbage.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { until } from '../support/until.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 let node: LiveNode
 let client: BalsaClient
@@ -31,8 +32,8 @@ describe("a lock's signal", () => {
     await Promise.all(
       [shared, { ...shared, timeoutMs: 60_000 }].flatMap((options) => [
         client.lock('lock', task, options),
-        client.runOnce('job', task, options),
-        client.runOnce('locked job', task, { ...options, lock: 'lock' }),
+        client.runOnce('job', task, { rememberMs: DAY_MS, ...options }),
+        client.runOnce('locked job', task, { rememberMs: DAY_MS, ...options, lock: 'lock' }),
         client.elect('election', options).then((leadership) => leadership.resign()),
       ]),
     )

@@ -7,6 +7,7 @@ import { toAccessChange } from '../../src/wire/access/access-control.ts'
 import { startCluster } from '../support/calm-cluster.ts'
 import { Outcome } from '../support/manual-clock.ts'
 import { type Scenario, SCENARIOS } from '../support/round-trips.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 /** Makes concurrent calls on separate keys under a rate limit, and returns their errors. */
 function burst({ prepare, call }: Scenario, count: number, requestsPerSecond: number): string[] {
@@ -66,7 +67,11 @@ describe('a burst under a rate limit', () => {
 
   it('keeps to a timeout that the caller has set', () =>
     outsidePromises(() => {
-      const errors = burst({ call: (client) => client.runOnce('a', () => {}, { timeoutMs: 1000 }) }, 20, 5)
+      const errors = burst(
+        { call: (client) => client.runOnce('a', () => {}, { rememberMs: DAY_MS, timeoutMs: 1000 }) },
+        20,
+        5,
+      )
       assert.ok(errors.length > 10)
       for (const message of errors) assert.match(message, /timed out after 1000 ms/)
     }))

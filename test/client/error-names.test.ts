@@ -6,6 +6,7 @@ import { CompositeCall } from '../../src/client/calls/composite-call.ts'
 import { lostError } from '../../src/client/locks/exclusive.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { CALLS, ENDLESS_CALLS } from '../support/client-calls.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 const ALL_CALLS = { ...CALLS, ...ENDLESS_CALLS }
 const METHOD = new RegExp(`(?<=^|: )(${Object.keys(ALL_CALLS).join('|')})(?=( "[^"]*"| \\d+)?: )`, 'g')
@@ -71,7 +72,7 @@ describe('an error names the method that was called, and no other', () => {
       await assert.rejects(client.update('own', task), isOwn)
       await assert.rejects(client.updateMany(['own'], task), isOwn)
       await assert.rejects(client.lock('own', task), isOwn)
-      await assert.rejects(client.runOnce('own', task), isOwn)
+      await assert.rejects(client.runOnce('own', task, { rememberMs: DAY_MS }), isOwn)
       await assert.rejects(client.lead('own', task), isOwn)
     }
     await assert.rejects(client.deleteInBatches({ prefix: 'own' }, { onProgress: fail }), isOwn)

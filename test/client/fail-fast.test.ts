@@ -7,6 +7,7 @@ import type { BalsaError } from '../../src/common/errors.ts'
 import { CALLS } from '../support/client-calls.ts'
 import { Outcome } from '../support/manual-clock.ts'
 import { ENTRANCES, FAULTS, Scene } from './scene.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 const KEY = `${UNTRACKED_PREFIX}k`
 
@@ -130,7 +131,10 @@ describe('failFast', () => {
         Promise.all(['a', 'b'].map((name) => client.lock(KEY + name, terms))),
       )
       let finish: (() => void) | undefined
-      const job = client.runOnce(`${KEY}job`, () => new Promise<void>((resolve) => (finish = resolve)), terms)
+      const job = client.runOnce(`${KEY}job`, () => new Promise<void>((resolve) => (finish = resolve)), {
+        rememberMs: DAY_MS,
+        ...terms,
+      })
       scene.calm.advance(200)
       const end = begin(scene, OUTAGES['all nodes are paused'])
       failure(scene, client.get(KEY))
@@ -142,7 +146,7 @@ describe('failFast', () => {
         client.lock(`${KEY}b`),
         client.lock(`${KEY}c`, () => {}, shared),
         client.elect(`${KEY}d`),
-        client.runOnce(`${KEY}e`, () => {}, shared),
+        client.runOnce(`${KEY}e`, () => {}, { rememberMs: DAY_MS }),
         client.watch({ key: KEY }, shared).begun,
         client.mirror({ prefix: KEY }, shared),
         client.connect(),

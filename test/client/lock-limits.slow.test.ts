@@ -8,15 +8,16 @@ import type { BalsaClient, BalsaError, Lock, LockOptions } from '../../src/index
 import { KV_LIMITS } from '../../src/kv/limits.ts'
 import { startCluster } from '../support/calm-cluster.ts'
 import { Outcome } from '../support/manual-clock.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 type Call = (client: BalsaClient, task: (lock: Lock) => unknown, options?: LockOptions) => Promise<unknown>
 
 const CALLS: Record<string, Call> = {
   'a lock': (client, task, options) => client.lock('work', task, options),
   'a reader': (client, task, options) => client.lock('work', task, { ...options, mode: 'shared' }),
-  'a job': (client, task, options) => client.runOnce('work', task, options),
+  'a job': (client, task, options) => client.runOnce('work', task, { rememberMs: DAY_MS, ...options }),
   'a job with a named lock': (client, task, options) =>
-    client.runOnce('job', task, { ...options, lock: 'work' }),
+    client.runOnce('job', task, { rememberMs: DAY_MS, ...options, lock: 'work' }),
 }
 
 const LIMITED = { ttlMs: 3000, maxHoldMs: 10_000 }
@@ -62,12 +63,13 @@ for (const [name, call] of Object.entries(CALLS)) {
       assert.equal(calm.waitFor(other.count({ prefix: 'work/' })), 0)
     })
 
-    test('succeeds if the task finishes in time, or just after it and says so', () => {
+    test('succeeds only if the task finishes in time', () => {
       for (const taskMs of [9000, 10_500]) {
         const { calm, client, sleep } = setUp()
         const held = new Outcome(call(client, (lock) => sleep(taskMs).then(lock.markFinished), LIMITED))
         calm.advance(taskMs + 100)
-        assert.deepEqual([held.settled, held.error], [true, undefined])
+        const reason = taskMs > LIMITED.maxHoldMs ? 'MAX_HOLD_EXCEEDED' : undefined
+        assert.deepEqual([held.settled, held.error && (held.error as BalsaError).reason], [true, reason])
       }
     })
   })
@@ -156,10 +158,10 @@ describe('maxHoldMs', () => {
 
   test('records a late job that never looked at its signal', () => {
     const { calm, client, sleep } = setUp()
-    const held = new Outcome(client.runOnce('work', () => sleep(10_500), LIMITED))
+    const held = new Outcome(client.runOnce('work', () => sleep(10_500), { rememberMs: DAY_MS, ...LIMITED }))
     calm.advance(10_600)
-    assert.equal(held.value?.ran, true)
-    assert.equal(calm.waitFor(client.runOnce('work', () => assert.fail())).ran, false)
+    assert.equal((held.error as BalsaError).reason, 'MAX_HOLD_EXCEEDED')
+    assert.equal(calm.waitFor(client.runOnce('work', () => assert.fail(), { rememberMs: DAY_MS })).ran, false)
   })
 
   test('must be a duration, and is not an option of elections', () => {
@@ -189,7 +191,9 @@ describe('at the lease limit', () => {
 
   test('a job that has run waits for the lease of its record', () => {
     const { calm, client, useLease } = fullCluster()
-    const job = new Outcome(client.runOnce('work', () => useLease('a'), { details: false }))
+    const job = new Outcome(
+      client.runOnce('work', () => useLease('a'), { rememberMs: DAY_MS, details: false }),
+    )
     calm.advance(4000)
     assert.equal(job.value?.ran, true)
   })
@@ -197,7 +201,7 @@ describe('at the lease limit', () => {
   test('that wait is bounded', () => {
     const { calm, client } = fullCluster()
     const task = () => client.put('a', '', { ttlMs: 600_000 })
-    const job = new Outcome(client.runOnce('work', task, { details: false }))
+    const job = new Outcome(client.runOnce('work', task, { rememberMs: DAY_MS, details: false }))
     calm.advance(11_000)
     assert.equal(job.error?.name, 'JobNotRecordedError')
   })
@@ -210,7 +214,8 @@ describe('the reserve of leases', () => {
     const grant = () => calm.waitFor(client.lease({ ttlMs: 600_000 }))
     const run = (id: number, task = () => {}) => {
       calm.advance(100)
-      return calm.waitFor(client.runOnce(`job/${id}`, task, { details: id % 2 === 0 })).ran
+      return calm.waitFor(client.runOnce(`job/${id}`, task, { rememberMs: DAY_MS, details: id % 2 === 0 }))
+        .ran
     }
     for (let i = 0; i < 3; i++) grant()
     assert.throws(grant, { code: 'RESOURCE_EXHAUSTED' })
@@ -230,7 +235,7 @@ describe('when expiring keys have used up their leases', () => {
       const ttlMs = 600_000
       for (const key of ['a', 'b']) calm.waitFor(client.put(key, '', { ttlMs }))
       const jobs = Array.from({ length: 10 }, (_, id) => {
-        const job = new Outcome(client.runOnce(`job/${id}`, () => {}))
+        const job = new Outcome(client.runOnce(`job/${id}`, () => {}, { rememberMs: DAY_MS }))
         calm.advance(200)
         return job.value?.ran ?? (job.error as BalsaError).code
       })

@@ -4,6 +4,7 @@ import { after, before, describe, it } from 'node:test'
 import { BalsaClient, type Lock } from '../../src/index.ts'
 import { startLiveNode, type LiveNode } from '../support/live-cluster.ts'
 import { depsOf } from '../../src/client/client.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 describe('a lock', () => {
   let one: LiveNode
@@ -62,7 +63,7 @@ describe('a lock', () => {
       client.lock('book', { mode: 'shared', permits: 2 }),
       client.lock('book', { mode: 'read' as never }),
       client.elect('book', { mode: 'shared' } as never),
-      client.runOnce('book', () => {}, { mode: 'shared' } as never),
+      client.runOnce('book', () => {}, { rememberMs: DAY_MS, mode: 'shared' } as never),
     ]
     await Promise.all(calls.map((call) => assert.rejects(call, { code: 'INVALID_ARGUMENT' })))
     await using _ = await client.elect('vote', { value: 'balsa:shared' })

@@ -11,7 +11,8 @@ describe('losing the leader', () => {
     await clock.advance(20)
     n1.breakStreams()
     const put = new Outcome(client.put('k', 'v'))
-    await clock.advance(5)
+    // The hello, a new session and the put.
+    await clock.advance(7)
     assert.ok(put.value)
   })
 
@@ -53,8 +54,8 @@ describe('losing the leader', () => {
     await clock.advance(1000)
     assert.ok([...first, ...second].every((put) => put.value))
     assert.deepEqual(
-      n2.commands.map(({ sequence }) => sequence),
-      [2, 3, 4, 5, 6, 7, 8, 9, 10, 11],
+      n2.commands.map(({ session, sequence }) => `${session}/${sequence}`),
+      ['101/2', '101/3', '101/4', '101/5', '101/6', '102/1', '102/2', '102/3', '102/4', '102/5'],
     )
   })
 

@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { BalsaClient, type Listing, type LockOptions, waitForRevision } from '../../src/index.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { until } from '../support/until.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 type IterableMethod = {
   [Name in keyof BalsaClient]-?: BalsaClient[Name] extends (...args: never[]) => AsyncIterable<unknown>
@@ -31,7 +32,8 @@ const LISTINGS: Record<
 const WAITS: Record<string, (client: BalsaClient, name: string, options: LockOptions) => Promise<unknown>> = {
   lock: (client, name, options) => client.lock(name, options),
   'lock with a task': (client, name, options) => client.lock(name, () => assert.fail(), options),
-  runOnce: (client, name, options) => client.runOnce(name, () => assert.fail(), options),
+  runOnce: (client, name, options) =>
+    client.runOnce(name, () => assert.fail(), { rememberMs: DAY_MS, ...options }),
   elect: (client, name, options) => client.elect(name, options),
   lead: (client, name, options) => client.lead(name, () => assert.fail(), options),
 }

@@ -16,7 +16,7 @@ async function setUp() {
       scan: () => ({ revision: scans.shift(), async *[Symbol.asyncIterator]() {} }) as never,
       watch: (fromRevision) => client.watch({ key: 'k' }, { fromRevision }),
     },
-    { clock, reporter: new Reporter(), timeoutMs: 5000 },
+    { clock, reporter: new Reporter(), isClientClosed: () => false, timeoutMs: 5000 },
   )
 
   /** Responds on a stream, with a put at each of the revisions in `puts`. */

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { outsidePromises } from '../../campaigns/sim/engine/microtasks.ts'
 import { Lock } from '../../src/client/locks/locks.ts'
 import { startCluster } from '../support/calm-cluster.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 type Task = (work: () => Promise<void>) => (lock: Lock) => unknown
 
@@ -28,7 +29,12 @@ function loseLock(task: Task, lock?: string) {
   const stop = new AbortController()
   let finish!: () => void
   const work = () => new Promise<void>((resolve) => (finish = resolve))
-  const call = client.runOnce('job', task(work), { ttlMs: 1000, lock, stopSignal: stop.signal })
+  const call = client.runOnce('job', task(work), {
+    rememberMs: DAY_MS,
+    ttlMs: 1000,
+    lock,
+    stopSignal: stop.signal,
+  })
   const failure = call.catch(({ name }: Error) => name)
   calm.advance(100)
   calm.world.network.block('a', 'n1')
@@ -38,7 +44,8 @@ function loseLock(task: Task, lock?: string) {
     stop: (way: string) => (way === 'close' ? void client.close() : stop.abort()),
     reconnect: () => calm.world.network.unblock('a', 'n1'),
     finish: () => (finish(), calm.waitFor(failure)),
-    runsAgain: () => calm.waitFor(calm.client('b').runOnce('job', () => {}, { lock })).ran,
+    runsAgain: () =>
+      calm.waitFor(calm.client('b').runOnce('job', () => {}, { rememberMs: DAY_MS, lock })).ran,
   }
 }
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { BalsaClient } from '../../src/index.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 const KEYS = ['a/', 'a/1', 'a/2/x', 'a/2/y', 'a/20', 'a/3', 'a/4/z']
 
@@ -15,8 +16,9 @@ before(async () => {
   root = new BalsaClient({ endpoints: [node.clientAddress] })
   client = root.namespace('team/')
   await client.putMany([...KEYS, 'a', 'a0', 'b/1'].map((key) => [key, key] as const))
-  for (const id of ['j/a', 'j/a.c', 'j/b']) await client.runOnce(id, () => {})
-  for (const id of ['j/a.d', 'j/c']) await assert.rejects(client.runOnce(id, () => assert.fail()))
+  for (const id of ['j/a', 'j/a.c', 'j/b']) await client.runOnce(id, () => {}, { rememberMs: DAY_MS })
+  for (const id of ['j/a.d', 'j/c'])
+    await assert.rejects(client.runOnce(id, () => assert.fail(), { rememberMs: DAY_MS }))
 })
 after(async () => {
   await root.close()

@@ -4,6 +4,7 @@ import { queued } from '../api/support/locks-client.ts'
 import { assertKeepsNoPools } from '../support/garbage.ts'
 import { type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { until } from '../support/until.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 const LONG = { ttlMs: 600_000 }
 
@@ -107,7 +108,7 @@ describe("the library keeps no views of Node's buffer pool for", () => {
 
   it('a running job', () =>
     assertKeepsNoPools((i) =>
-      running((task) => client.runOnce(`job ${i}`, task, { lock: `lock ${i}`, ...LONG })),
+      running((task) => client.runOnce(`job ${i}`, task, { rememberMs: DAY_MS, lock: `lock ${i}`, ...LONG })),
     ))
 
   it('a waiter for a lock', () => assertWaitersKeepNoPools('lock', 0, () => client.lock('lock', LONG)))
@@ -119,11 +120,13 @@ describe("the library keeps no views of Node's buffer pool for", () => {
     assertWaitersKeepNoPools('election', 0, () => client.elect('election', { value: 'me', ...LONG })))
 
   it('a waiter for a job', () =>
-    assertWaitersKeepNoPools('job', 0, () => client.runOnce('job', () => ended.promise, LONG)))
+    assertWaitersKeepNoPools('job', 0, () =>
+      client.runOnce('job', () => ended.promise, { rememberMs: DAY_MS, ...LONG }),
+    ))
 
   it("a waiter for a job's lock", () =>
     assertWaitersKeepNoPools('named', 0, (i) =>
-      client.runOnce(`named ${i}`, () => ended.promise, { lock: 'named', ...LONG }),
+      client.runOnce(`named ${i}`, () => ended.promise, { rememberMs: DAY_MS, lock: 'named', ...LONG }),
     ))
 
   it('an observer of an election', () =>

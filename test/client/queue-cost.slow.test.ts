@@ -5,6 +5,7 @@ import { describe, it } from 'node:test'
 import { BalsaClient } from '../../src/index.ts'
 import { startLiveNode } from '../support/live-cluster.ts'
 import { until } from '../support/until.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 /** Takes a place in the queue `q`, and keeps its turn until `hold` resolves. */
 type Caller = (client: BalsaClient, hold: () => Promise<void>) => Promise<unknown>
@@ -15,7 +16,7 @@ const CALLERS: Record<string, Caller> = {
   'a lock': (client, hold) => client.lock('q', hold, LONG),
   'a reader': (client, hold) => client.lock('q', hold, { ...LONG, mode: 'shared' }),
   'a semaphore': (client, hold) => client.lock('q', hold, { ...LONG, permits: 3 }),
-  'a job': (client, hold) => client.runOnce('q', hold, LONG),
+  'a job': (client, hold) => client.runOnce('q', hold, { rememberMs: DAY_MS, ...LONG }),
   'an election': async (client, hold) => {
     await using _ = await client.elect('q', LONG)
     await hold()

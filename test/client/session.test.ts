@@ -8,14 +8,14 @@ import { error, FakeCluster, Outcome, result, warmCluster } from './support.ts'
 
 describe('ClientSession', () => {
   it('numbers writes from 1', () => {
-    const session = new ClientSession(7)
+    const session = new ClientSession(7, undefined!)
     assert.equal(session.firstUnacked, 1)
     assert.deepEqual([session.take(), session.take(), session.take()], [1, 2, 3])
     assert.equal(session.firstUnacked, 1)
   })
 
   it('advances firstUnacked to the lowest pending sequence', () => {
-    const session = new ClientSession(7)
+    const session = new ClientSession(7, undefined!)
     for (let count = 0; count < 4; count++) session.take()
     session.settle(2)
     assert.equal(session.firstUnacked, 1)
@@ -30,7 +30,7 @@ describe('ClientSession', () => {
   })
 
   it('is full when the window is, even if writes after the first were acknowledged', () => {
-    const session = new ClientSession(7)
+    const session = new ClientSession(7, undefined!)
     for (let count = 0; count < ClientSession.WINDOW; count++) {
       assert.equal(session.full, false)
       session.take()
@@ -44,7 +44,7 @@ describe('ClientSession', () => {
   })
 
   it('stays correct as the window wraps around many times', () => {
-    const session = new ClientSession(7)
+    const session = new ClientSession(7, undefined!)
     const awaited: number[] = []
     let seed = 1
     for (let step = 0; step < 20_000; step++) {
@@ -123,6 +123,36 @@ describe("a client's session", () => {
     assert.equal(cluster.store.sessions.size, 1)
   })
 
+  it('carries only the retries of its open writes after a reconnect', async () => {
+    const { client, cluster, n1 } = await warmCluster()
+    n1.silent = true
+    const open = new Outcome(client.put('open', ''))
+    await cluster.clock.advance(20)
+    n1.silent = false
+    n1.breakStreams()
+    const next = new Outcome(client.put('next', ''))
+    await cluster.clock.advance(500)
+    assert.ok(open.value && next.value)
+    assert.deepEqual(cluster.store.applied, ['101/2', '102/1'])
+    assert.deepEqual([...cluster.store.sessions.keys()], [102])
+  })
+
+  for (const isAbandoned of [false, true])
+    it(`is replaced after a reconnect, ${isAbandoned ? 'once it is closed, if a write was abandoned' : 'in one round trip'}`, async () => {
+      const { client, cluster, n1 } = await warmCluster()
+      n1.handler = () => undefined
+      if (isAbandoned) client.put('lost', '', { timeoutMs: 100 }).catch(() => {})
+      await cluster.clock.advance(200)
+      n1.breakStreams()
+      n1.frames.length = 0
+      client.put('next', '').catch(() => {})
+      await cluster.clock.advance(200)
+      assert.deepEqual(
+        n1.requests.map(({ body }) => body.type),
+        isAbandoned ? ['closeSession'] : ['closeSession', 'openSession'],
+      )
+    })
+
   it('is not opened for reads', async () => {
     const cluster = new FakeCluster()
     void cluster.client().get('k')
@@ -171,6 +201,13 @@ describe('a session after a pause', () => {
       await putOverDeadConnection()
       assert.deepEqual(store.applied, ['102/1'])
     })
+
+  it('is replaced after a brief suspension, because the machine may have been copied', async () => {
+    const { clock, store, putOverDeadConnection } = await start()
+    clock.skewMs += 5000
+    await putOverDeadConnection()
+    assert.deepEqual(store.applied, ['102/1'])
+  })
 
   it('is closed first, even if that takes a retry', async () => {
     const { clock, store, putOverDeadConnection } = await start()

@@ -4,6 +4,7 @@ import { after, before, describe, it } from 'node:test'
 import { BalsaClient, type Lock, type LockOptions } from '../../src/index.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../support/live-cluster.ts'
 import { until } from '../support/until.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 let node: LiveNode
 let other: BalsaClient
@@ -24,9 +25,9 @@ type Call = (client: BalsaClient, name: string, task: Task, options: LockOptions
 /** Every call that runs a task while it holds the lock `name`. */
 const CALLS: Record<string, Call> = {
   lock: (client, name, task, options) => client.lock(name, task, options),
-  runOnce: (client, name, task, options) => client.runOnce(name, task, options),
+  runOnce: (client, name, task, options) => client.runOnce(name, task, { rememberMs: DAY_MS, ...options }),
   'runOnce with a lock': (client, lock, task, options) =>
-    client.runOnce(`${lock}!`, task, { ...options, lock }),
+    client.runOnce(`${lock}!`, task, { rememberMs: DAY_MS, ...options, lock }),
   lead: (client, name, task, options) => client.lead(name, task, options),
 }
 

@@ -86,7 +86,7 @@ describe('the times of revisions', () => {
     nowMs += 60_000
     await client.delete('a')
     for await (const change of plain) {
-      assert.deepEqual(Object.keys(change), ['type', 'key', 'revision', 'previous'])
+      assert.deepEqual(Object.keys(change), ['type', 'key', 'keyText', 'revision', 'previous'])
       break
     }
     for await (const { time, previous } of timed) {
@@ -119,7 +119,7 @@ describe('the times of revisions', () => {
       await root.changeAccessControl(change)
     const login = { user: 'web', password: 'secret' }
     await using web = new BalsaClient({ endpoints: [node.clientAddress], login, timeoutMs: 60_000 })
-    const options = { at: minute(1), times: true }
+    const options = { at: minute(1.5), times: true }
     assert.deepEqual((await web.get('app/a', options))?.modified?.date, minute(1))
     await assert.rejects(web.get('app/b', options), { code: 'PERMISSION_DENIED' })
     await assert.rejects(root.timesOf([2]), { code: 'UNAUTHENTICATED' })

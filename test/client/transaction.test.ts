@@ -142,7 +142,7 @@ describe('client transactions', () => {
       [{ if: [{ key: 'a', value: 'x', is: '==' }] }, /`is` must be/],
       [{ if: [{ key: 'a', version: -1 }] }, /version must be/],
       [{ if: [{ value: 'x' }] }, /specify `key`, `prefix`/],
-      [{ then: [{ delete: { prefix: undefined } }] }, /specify `key`, `prefix`/],
+      [{ then: [{ delete: { prefix: undefined } }] }, /`prefix` is undefined/],
       [{ then: [{ get: 'a', put: 'b' }] }, /an operation must have exactly one of/],
       [{ then: [{ put: 'a' }] }, /value/],
       [

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { CallOptions } from '../../src/client/calls/arguments.ts'
+import { type CallOptions, DEFAULT_LIMITS } from '../../src/client/calls/arguments.ts'
+import { CompositeCall } from '../../src/client/calls/composite-call.ts'
+import { Namespace } from '../../src/client/calls/namespace.ts'
 import type { Entry } from '../../src/client/calls/results.ts'
 import type { Runtime } from '../../src/client/network/runtime.ts'
 import { type UpdateCall, Updates } from '../../src/client/keys/updates.ts'
@@ -40,12 +42,15 @@ function updaterOn(
       return { succeeded, revision }
     },
   } as unknown as UpdateCall['client']
-  const call = { method: 'update', client, keys: ['k'], storeKeys: [Buffer.from('k')] } as const
+  const call = {
+    method: 'update',
+    client,
+    namespace: new Namespace(DEFAULT_LIMITS),
+    outer: new CompositeCall('update'),
+    storeKeys: [Buffer.from('k')],
+  } as const
   return (changeMs, writes = true) =>
-    updates.run(
-      { ...call, change: () => sleep(clock, changeMs).then(() => (writes ? ['v'] : undefined)) },
-      {},
-    )
+    updates.run({ ...call, change: () => sleep(clock, changeMs).then(() => (writes ? 'v' : undefined)) }, {})
 }
 
 describe('the default timeout of an update', () => {

@@ -5,6 +5,7 @@ import { callConsole } from '../support/console.ts'
 import { allFeatures, LiveCluster } from '../support/live-cluster.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { jobsUnder } from '../support/jobs-under.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 describe("the console's list of jobs", () => {
   let cluster: LiveCluster
@@ -19,16 +20,25 @@ describe("the console's list of jobs", () => {
 
   it("agrees with the library's", async () => {
     const { client } = cluster
-    await client.runOnce('open/é', () => {})
-    await assert.rejects(client.runOnce('open/bad', () => Promise.reject(new Error('no'))))
-    await client.runOnce('open/now', async () => {
-      const { jobs } = await list('open/')
-      assert.deepEqual(
-        jobs.map(({ state }) => state),
-        ['failed', 'running', 'done'],
-      )
-      assert.equal(JSON.stringify(jobs), JSON.stringify(await jobsUnder(client, 'open/')))
-    })
+    await client.runOnce('open/é', () => {}, { rememberMs: DAY_MS })
+    await assert.rejects(
+      client.runOnce('open/bad', () => Promise.reject(new Error('no')), {
+        rememberMs: DAY_MS,
+        storeErrorMessage: true,
+      }),
+    )
+    await client.runOnce(
+      'open/now',
+      async () => {
+        const { jobs } = await list('open/')
+        assert.deepEqual(
+          jobs.map(({ state }) => state),
+          ['failed', 'running', 'done'],
+        )
+        assert.equal(JSON.stringify(jobs), JSON.stringify(await jobsUnder(client, 'open/')))
+      },
+      { rememberMs: DAY_MS },
+    )
     await assert.rejects(list(1 as never), { code: 'INVALID_ARGUMENT' })
   })
 
@@ -49,7 +59,7 @@ describe("the console's list of jobs", () => {
 
   it('has only what the user may read', async () => {
     // The record of this job is under `open/`, but its details are not.
-    await cluster.client.runOnce('open', () => {})
+    await cluster.client.runOnce('open', () => {}, { rememberMs: DAY_MS })
     const { reader } = await logInAsRootAndReader(cluster.client, cluster.addresses[0]!)
     const { jobs } = await list('', '', reader)
     assert.deepEqual(

@@ -7,69 +7,12 @@ import { pathToFileURL } from 'node:url'
 import { NestFactory } from '@nestjs/core'
 import { SchedulerRegistry } from '@nestjs/schedule'
 import { transform } from 'esbuild'
-import type { BalsaClient, Lease, Mirror } from '../../src/index.ts'
+import type { BalsaClient } from '../../src/index.ts'
 import { LiveCluster } from '../support/live-cluster.ts'
-import { writeRecipes } from '../support/recipes.ts'
+import { type Recipes, writeRecipes } from '../support/recipes.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { until } from '../support/until.ts'
 import { jobsUnder } from '../support/jobs-under.ts'
-
-/** The recipe functions, as this test calls them. */
-interface Recipes {
-  readonly 'Live configuration': {
-    readonly followConfig: (
-      client: BalsaClient,
-      apply: (settings: Map<string, string>) => void,
-    ) => Promise<Mirror>
-  }
-  readonly 'Service discovery': {
-    readonly register: (
-      client: BalsaClient,
-      service: string,
-      address: string,
-      stop: AbortSignal,
-    ) => Promise<void>
-    readonly serversOf: (client: BalsaClient, service: string) => Promise<Mirror>
-  }
-  readonly 'Job queue': {
-    readonly work: (
-      client: BalsaClient,
-      doJob: (job: string) => Promise<void>,
-      stop: AbortSignal,
-    ) => Promise<void>
-  }
-  readonly 'Leader election': {
-    readonly runScheduler: (
-      client: BalsaClient,
-      address: string,
-      schedule: () => Promise<void>,
-      stop: AbortSignal,
-    ) => Promise<void>
-    readonly leaderAddress: (client: BalsaClient) => Promise<string | undefined>
-  }
-  readonly 'node-cron': {
-    readonly scheduleOnce: (
-      client: BalsaClient,
-      name: string,
-      when: string,
-      job: () => void,
-    ) => { destroy(): unknown }
-  }
-  readonly 'Seats and stock': {
-    readonly takeSeat: (client: BalsaClient, event: string, user: string, seats: number) => Promise<boolean>
-    readonly takeStock: (client: BalsaClient, items: Record<string, number>) => Promise<boolean>
-  }
-  readonly Deduplication: {
-    readonly isFirst: (client: BalsaClient, id: string) => Promise<boolean>
-  }
-  readonly 'Skip unchanged writes': {
-    readonly putIfChanged: (client: BalsaClient, key: string, value: string) => Promise<boolean>
-  }
-  readonly 'Fencing tokens': {
-    readonly ReportStore: new () => { readonly text: string }
-    readonly report: (client: BalsaClient, store: object, make: () => Promise<string>) => Promise<void>
-  }
-}
 
 describe('docs/recipes.md and docs/leases-and-locks.md', () => {
   let dir: string
@@ -109,18 +52,12 @@ describe('docs/recipes.md and docs/leases-and-locks.md', () => {
     const { register, serversOf } = await recipe('Service discovery')
     const servers = await serversOf(client, 'web')
     const stop = new AbortController()
-    const leases: Lease[] = []
-    const lease: BalsaClient['lease'] = async (options) => {
-      const granted = await client.lease(options)
-      leases.push(granted)
-      return granted
-    }
-    const put = client.put.bind(client)
-    const registered = register({ lease, put } as BalsaClient, 'web', '10.0.0.7:80', stop.signal)
+    const registered = register(client, 'web', '10.0.0.7:80', stop.signal)
     const addresses = () => Array.from(servers.values(), (entry) => entry.text())
     await until('the server', () => servers.size === 1)
-    await leases[0]!.revoke()
-    await until('a new lease', () => leases.length === 2 && servers.size === 1)
+    const [lost] = servers.values()
+    await client.revokeLease(lost!.lease!)
+    await until('a new lease', () => servers.size === 1 && !servers.has(lost!.keyText))
     assert.deepEqual(addresses(), ['10.0.0.7:80'])
     stop.abort()
     await registered

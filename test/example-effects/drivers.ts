@@ -118,7 +118,7 @@ export const DRIVERS: Readonly<Record<string, Driver>> = {
     const servers = await serversOf!<Mirror>(client, 'web')
     const registered = register!(client, 'web', 'web-1', stop.signal)
     await until('the server', () => servers.size > 0)
-    effect(...servers.keys())
+    effect(...servers.values().map(String))
     stop.abort()
     await registered
   },

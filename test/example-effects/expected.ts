@@ -48,7 +48,7 @@ export const EXPECTED: Readonly<Record<string, Effects>> = {
   },
   [`${NIGHTLY} -- /usr/local/bin/nightly.sh`]: JOB_COMMAND,
   [`${NIGHTLY} --lock locks/nightly -- /usr/local/bin/nightly.sh`]: JOB_COMMAND,
-  'docs/jobs.md: balsa once migrations/42 -- true': JOB_COMMAND,
+  'docs/jobs.md: balsa once migrations/42 --remember forever -- true': JOB_COMMAND,
   'docs/leases-and-locks.md: Locks and elections': LOCK,
   'docs/leases-and-locks.md: Stop a task': LOCK,
   'docs/leases-and-locks.md: Fencing tokens': LOCK,

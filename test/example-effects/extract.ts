@@ -12,6 +12,7 @@ export interface Example {
 }
 
 const TASK = /\.(runOnce|lock|lead)\(|\bStartJob\b|\bwork\(/
+const EMPTY_TASK = ', () => {}, '
 const HEADING_OR_BLOCK = /^#+ ([^\n]+)$|^ *```(\w*)\n(.*?)^ *```$/gms
 const COMMAND = /\bbalsa (?:once|lock|elect) [^`\n]*? -- [^`\n]+/g
 const LIBRARY_LANGUAGES = ['ts', 'js', 'typescript', 'javascript']
@@ -37,7 +38,13 @@ function examplesOnPage(page: string, path: string, text: string): Example[] {
     let name = `${page}: ${title}`
     for (let count = 2; examples.some((each) => each.name === name); count++)
       name = `${page}: ${title} (${count})`
-    examples.push({ name, kind, path, code, runsTask: kind === 'command' || TASK.test(code) })
+    examples.push({
+      name,
+      kind,
+      path,
+      code,
+      runsTask: kind === 'command' || (TASK.test(code) && !code.includes(EMPTY_TASK)),
+    })
   }
   let section = ''
   for (const [, heading, language = '', code = ''] of text.matchAll(HEADING_OR_BLOCK)) {

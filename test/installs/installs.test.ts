@@ -58,7 +58,7 @@ async function useCommand(project: string, command: Command = ['node_modules/.bi
   const balsa = (line: string) => run(project, ...command, ...line.split(' '))
   await using node = await startNode(project)
   await balsa(`put greeting hello --endpoints ${node.endpoint} --timeout 30s`)
-  assert.equal(await balsa(`once report --endpoints ${node.endpoint} -- echo sent`), 'sent\n')
+  assert.equal(await balsa(`once report --remember 1d --endpoints ${node.endpoint} -- echo sent`), 'sent\n')
   await balsa(`backup nightly --endpoints ${node.endpoint}`)
   const nightly = readFileSync(join(project, 'nightly'))
   writeFileSync(join(project, 'nightly.zip'), zipOf({ nightly }))

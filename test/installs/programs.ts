@@ -34,12 +34,12 @@ import { startTestCluster } from 'balsa/testing'
 const cluster = await startTestCluster({ nodes: 3 })
 let runs = 0
 const job = () => void runs++
-await cluster.client({ timeoutMs: 30_000 }).runOnce('report', job)
+await cluster.client({ timeoutMs: 30_000 }).runOnce('report', job, { rememberMs: Infinity })
 await (await cluster.leader()).kill()
 for (const name of ['balsa', 'balsa/grpc-js', 'balsa-client', 'balsa-client/grpc-js']) {
   for (const { BalsaClient } of [await import(name), createRequire(import.meta.url)(name)]) {
     const client = new BalsaClient({ endpoints: cluster.endpoints, timeoutMs: 30_000 })
-    await client.runOnce('report', job)
+    await client.runOnce('report', job, { rememberMs: Infinity })
     await client.close()
   }
 }

@@ -15,6 +15,7 @@ import { AUDIENCE, IdentityProvider } from '../support/identity-provider.ts'
 import { temporaryDirectory } from '../support/temporary-directory.ts'
 import { type Installation, ISSUER_PORT, type Node, ROOT } from './installation.ts'
 import { packDirectory } from './recording.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 /** A gRPC message starts with a flag and its length. */
 const PREFIX_BYTES = 5
@@ -94,14 +95,15 @@ async function recordJobs(node: RecordedNode): Promise<JobInfo[]> {
   const { client } = node
   const fail = () => Promise.reject(new Error('the database is down'))
   await client.runOnce('jobs/finished', () => {}, { rememberMs: Infinity })
-  for (const id of ['jobs/failed', 'jobs/retried']) await assert.rejects(client.runOnce(id, fail))
-  await client.runOnce('jobs/retried', () => {})
+  for (const id of ['jobs/failed', 'jobs/retried'])
+    await assert.rejects(client.runOnce(id, fail, { rememberMs: DAY_MS }))
+  await client.runOnce('jobs/retried', () => {}, { rememberMs: DAY_MS })
   const jobs: JobInfo[] = []
   const list = async (): Promise<void> => {
     for await (const job of client.jobs('jobs/')) jobs.push(job)
     node.saveDirectory()
   }
-  await client.runOnce('jobs/running', list, { ttlMs: 3_600_000 })
+  await client.runOnce('jobs/running', list, { rememberMs: DAY_MS, ttlMs: 3_600_000 })
   return jobs
 }
 

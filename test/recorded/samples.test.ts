@@ -16,6 +16,7 @@ import { until } from '../support/until.ts'
 import { ISSUER_PORT, ROOT } from './installation.ts'
 import type { Samples } from './record-samples.ts'
 import { recorded, RECORDED_RELEASES, unpackDirectory } from './recording.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 /** Earlier releases have no signed tokens, job details or undo files. */
 const RELEASES = RECORDED_RELEASES.slice(RECORDED_RELEASES.indexOf('af3f5300'))
@@ -89,7 +90,7 @@ for (const release of RELEASES) {
       )
       assert.deepEqual(JSON.parse(JSON.stringify(await jobsUnder(client, 'jobs/'))), jobs)
       for (const { id, state } of jobs.slice(0, -1))
-        assert.equal((await client.runOnce(id, () => {})).ran, state === 'failed', id)
+        assert.equal((await client.runOnce(id, () => {}, { rememberMs: DAY_MS })).ran, state === 'failed', id)
       const { attempt } = (await jobsUnder(client, 'jobs/failed'))[0]!
       assert.deepEqual([attempt?.attempts, attempt?.lastFailure?.message], [2, 'the database is down'])
     })

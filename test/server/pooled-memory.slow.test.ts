@@ -153,11 +153,13 @@ describe("a node keeps no views of Node's buffer pool for", () => {
     ))
 
   it('a waiter for a job', () =>
-    assertWaitersKeepNoPools('job', (lease) => grpc('/balsa.v1.Locks/StartJob', { id: 'job', lease })))
+    assertWaitersKeepNoPools('job', (lease) =>
+      grpc('/balsa.v1.Locks/StartJob', { id: 'job', lease, rememberForever: true }),
+    ))
 
   it("a waiter for a job's lock", () =>
     assertWaitersKeepNoPools('named', (lease) =>
-      grpc('/balsa.v1.Locks/StartJob', { id: `job-${lease}`, lock: 'named', lease }),
+      grpc('/balsa.v1.Locks/StartJob', { id: `job-${lease}`, lock: 'named', lease, rememberForever: true }),
     ))
 
   for (const [protocol, call] of Object.entries<Call>({ gRPC: grpc, JSON: json })) {

@@ -1,4 +1,5 @@
 import type { BalsaClient, CallOptions } from '../../src/index.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 type Method = Exclude<
   keyof BalsaClient,
@@ -24,7 +25,7 @@ export const CALLS: Record<Exclude<Method, keyof typeof ENDLESS_CALLS>, Call> = 
   updateMany: (client, options) => client.updateMany(['a'], () => [''], options),
   increment: (client, options) => client.increment('a', 1, options),
   keyTexts: (client, options) => first(client.keyTexts(ALL, options)),
-  runOnce: (client, options) => client.runOnce('a', () => {}, options),
+  runOnce: (client, options) => client.runOnce('a', () => {}, { rememberMs: DAY_MS, ...options }),
   jobs: (client, options) => first(client.jobs('', options)),
   forgetJob: (client, options) => client.forgetJob('a', options),
   touch: (client, options) => client.touch('a', options),

@@ -1,6 +1,64 @@
 import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import type { BalsaClient, Mirror } from '../../src/index.ts'
+
+/** The recipe functions, as tests call them. */
+export interface Recipes {
+  readonly 'Live configuration': {
+    readonly followConfig: (
+      client: BalsaClient,
+      apply: (settings: Map<string, string>) => void,
+    ) => Promise<Mirror>
+  }
+  readonly 'Service discovery': {
+    readonly register: (
+      client: BalsaClient,
+      service: string,
+      address: string,
+      stop: AbortSignal,
+    ) => Promise<void>
+    readonly serversOf: (client: BalsaClient, service: string) => Promise<Mirror>
+  }
+  readonly 'Job queue': {
+    readonly work: (
+      client: BalsaClient,
+      doJob: (job: string) => Promise<void>,
+      stop: AbortSignal,
+    ) => Promise<void>
+  }
+  readonly 'Leader election': {
+    readonly runScheduler: (
+      client: BalsaClient,
+      address: string,
+      schedule: (signal: AbortSignal) => Promise<void>,
+      stop: AbortSignal,
+    ) => Promise<void>
+    readonly leaderAddress: (client: BalsaClient) => Promise<string | undefined>
+  }
+  readonly 'node-cron': {
+    readonly scheduleOnce: (
+      client: BalsaClient,
+      name: string,
+      when: string,
+      job: () => void,
+    ) => { destroy(): unknown }
+  }
+  readonly 'Seats and stock': {
+    readonly takeSeat: (client: BalsaClient, event: string, user: string, seats: number) => Promise<boolean>
+    readonly takeStock: (client: BalsaClient, items: Record<string, number>) => Promise<boolean>
+  }
+  readonly Deduplication: {
+    readonly isFirst: (client: BalsaClient, id: string) => Promise<boolean>
+  }
+  readonly 'Skip unchanged writes': {
+    readonly putIfChanged: (client: BalsaClient, key: string, value: string) => Promise<boolean>
+  }
+  readonly 'Fencing tokens': {
+    readonly ReportStore: new () => { readonly text: string }
+    readonly report: (client: BalsaClient, store: object, make: () => Promise<string>) => Promise<void>
+  }
+}
 
 const PAGES = ['recipes.md', 'leases-and-locks.md']
 const LIBRARY = new URL('../../src/index.ts', import.meta.url)

@@ -3,6 +3,7 @@ import type { BalsaClient } from '../../src/index.ts'
 import { CALLS, ENDLESS_CALLS } from './client-calls.ts'
 import { depsOf } from '../../src/client/client.ts'
 import { timeOfDay } from '../../src/common/clock.ts'
+import { DAY_MS } from '../../src/common/units.ts'
 
 type Step = (client: BalsaClient) => Promise<unknown>
 
@@ -25,7 +26,7 @@ export const DOCUMENTED = new Map(
 
 const nothing = (): void => {}
 const now = (client: BalsaClient): Date => new Date(timeOfDay(depsOf(client).runtime.clock))
-const runJob: Step = (client) => client.runOnce('a', nothing)
+const runJob: Step = (client) => client.runOnce('a', nothing, { rememberMs: DAY_MS })
 const takePermit: Step = (client) => client.lock('a', { permits: 2, ttlMs: 600_000 })
 const touch = (ttlMs: number): Scenario => ({
   prepare: (client) => client.put('a', '', { ttlMs }),
@@ -65,11 +66,14 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   'lock without waiting': { call: (client) => client.lock('a', { waitMs: 0 }) },
   'lock and its release': { call: async (client) => (await client.lock('a')).release() },
   'lock with a task': { call: (client) => client.lock('a', nothing) },
-  'runOnce with a named lock': { call: (client) => client.runOnce('a', nothing, { lock: 'b' }) },
+  'runOnce with a named lock': {
+    call: (client) => client.runOnce('a', nothing, { rememberMs: DAY_MS, lock: 'b' }),
+  },
   'runOnce remembered forever': { call: (client) => client.runOnce('a', nothing, { rememberMs: Infinity }) },
   'runOnce of a finished job': { prepare: runJob, call: runJob },
   'runOnce of a failed job': {
-    prepare: (client) => client.runOnce('a', () => Promise.reject(new Error('failed'))).catch(nothing),
+    prepare: (client) =>
+      client.runOnce('a', () => Promise.reject(new Error('failed')), { rememberMs: DAY_MS }).catch(nothing),
     call: runJob,
   },
   jobs: { prepare: runJob, call: (client) => CALLS.jobs(client, {}) },

@@ -6,7 +6,7 @@ export const SEQUENCES: readonly (readonly string[])[] = [
   ['get tick', 'ls seed/', 'count seed/', 'du seed/', 'transaction {"then":[{"put":"cli/b","value":"1"}]}'],
   ['copy seed/ copied/', 'move copied/ moved/', 'export moved/ {dir}/keys.jsonl', 'import {dir}/keys.jsonl'],
   ['changes seed/ --from-revision 1', 'compact 1', 'shell', 'backup {dir}/backup.balsa'],
-  ['lock cli/free -- true', 'once cli/job -- true', 'job ls cli/', 'job forget cli/job'],
+  ['lock cli/free -- true', 'once cli/job --remember 1d -- true', 'job ls cli/', 'job forget cli/job'],
   ['lock ls', 'lease ls', 'lease show {lease}', 'lease revoke {lease}'],
   ['members', 'top --once', 'clients', 'clients slow', 'log-level info --node {healthy}'],
   ['quota set limited/ --keys 10', 'quota ls', 'quota rm limited/', 'follow --promote'],

@@ -7,6 +7,7 @@ import { until } from '../../../test/support/until.ts'
 import type { Via } from '../entrances.ts'
 import type { Probes } from '../probes.ts'
 import { LONG_LEASE, type Scene } from '../scene.ts'
+import { DAY_MS } from '../../../src/common/units.ts'
 
 const MIRROR_POLL_MS = 100
 
@@ -16,7 +17,7 @@ type Task = (held: { readonly signal: AbortSignal }) => unknown
 const TURNS: Readonly<Record<string, (client: BalsaClient, name: string, task: Task) => Promise<unknown>>> = {
   lock: (client, name, task) => client.lock(name, task),
   semaphore: (client, name, task) => client.lock(name, task, { permits: 2 }),
-  runOnce: (client, name, task) => client.runOnce(name, task),
+  runOnce: (client, name, task) => client.runOnce(name, task, { rememberMs: DAY_MS }),
   elect: (client, name, task) => client.elect(name).then(task),
   lead: (client, name, task) => client.lead(name, task),
 }

@@ -88,7 +88,7 @@ export const JOBS: readonly Mutant[] = [
       {
         file: 'src/client/jobs/once.ts',
         find: 'new JobNotRecordedError(message, { cause: error, result })',
-        replace: 'new JobNotRecordedError(message, { cause: error, result }).cause',
+        replace: 'new JobNotRecordedError(message, { cause: error, result }).cause as Error',
       },
     ],
     caughtBy: swarm('jobs'),
@@ -485,5 +485,11 @@ export const JOBS: readonly Mutant[] = [
       },
     ],
     caughtBy: tests('client/queue-cost.slow'),
+  },
+  {
+    name: 'job-gives-up-in-outage',
+    mistake: 'A scheduled job is skipped if its call falls into an outage',
+    edits: [{ file: 'src/client/jobs/once.ts', find: `deps.hasReachedCluster() &&`, replace: `false &&` }],
+    caughtBy: swarm('jobs'),
   },
 ]

@@ -244,4 +244,17 @@ export const SESSIONS: readonly Mutant[] = [
     ],
     caughtBy: tests('kv/operations'),
   },
+  {
+    name: 'session-outlives-its-stream',
+    mistake: 'Copies of a virtual machine go on in the same session',
+    edits: [
+      { file: 'src/client/dispatch/session.ts', find: `session.stream !== stream ||`, replace: `!stream ||` },
+      {
+        file: 'src/client/dispatch/dispatcher.ts',
+        find: `if (session.stream !== stream) continue`,
+        replace: ``,
+      },
+    ],
+    caughtBy: swarm('jobs'),
+  },
 ]

@@ -11,6 +11,11 @@ export const SUSPENSIONS: readonly Mutant[] = [
         find: 'maxElapsedMs(this.#activeAt, now)',
         replace: 'maxElapsedMs(this.#activeAt, { ...now, wallMs: 0 })',
       },
+      {
+        file: 'src/client/dispatch/session.ts',
+        find: 'suspendedMs(this.#activeAt, now)',
+        replace: 'suspendedMs(now, now)',
+      },
     ],
     caughtBy: swarm('suspended-client'),
   },

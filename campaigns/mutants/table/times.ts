@@ -39,13 +39,13 @@ export const TIMES: readonly Mutant[] = [
     caughtBy: swarm('no archive', 'no access-control'),
   },
   {
-    name: 'times-later-write-is-exact',
-    mistake: 'A read as of a time includes later writes, and is not flagged',
+    name: 'times-later-write-is-read',
+    mistake: 'A read as of a time includes later writes',
     edits: [
       {
         file: 'src/client/keys/times.ts',
-        find: `if (revisionBefore >= revision)`,
-        replace: `if (revisionBefore >= 0)`,
+        find: `const revision = revisionBefore`,
+        replace: `const revision = revisionAfter`,
       },
     ],
     caughtBy: swarm(),

@@ -4,6 +4,7 @@ import { createClient } from '../workload/library.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import type { World } from '../world.ts'
 import { LatePhase } from './late-phase.ts'
+import { DAY_MS } from '../../../src/common/units.ts'
 
 const ID = `${UNTRACKED_PREFIX}migration`
 const TTL_MS = 1000
@@ -25,7 +26,7 @@ export function expectBlockingJobOnce(world: World): void {
     await process.sleep(3 * TTL_MS)
   }
   const start = (): Promise<unknown> =>
-    client.runOnce(ID, migrate, { ttlMs: TTL_MS }).catch((error: unknown) => {
+    client.runOnce(ID, migrate, { rememberMs: DAY_MS, ttlMs: TTL_MS }).catch((error: unknown) => {
       // Only this error tells the application that its job may run again.
       mayRun ||= error instanceof JobNotRecordedError
       throw error

@@ -1,6 +1,6 @@
 import type { BalsaClient } from '../../../src/client/client.ts'
 import { BalsaError } from '../../../src/common/errors.ts'
-import { KIB, MIB } from '../../../src/common/units.ts'
+import { DAY_MS, KIB, MIB } from '../../../src/common/units.ts'
 import { indexBudgetsFor } from '../../../src/config/memory.ts'
 import { Rng } from '../engine/rng.ts'
 import { createClient } from '../workload/library.ts'
@@ -57,9 +57,9 @@ export class FullStore {
     await phase.retry(() => client.lock(`${PREFIX}lock`, () => {}))
     await phase.retry(async () => (await client.elect(`${PREFIX}election`)).resign())
     const options = { details: rng.chance(0.7), ...(rng.chance(0.5) && { lock: `${PREFIX}lock` }) }
-    await phase.retry(() => client.runOnce(`${PREFIX}job`, () => {}, options))
+    await phase.retry(() => client.runOnce(`${PREFIX}job`, () => {}, { rememberMs: DAY_MS, ...options }))
     const again = (): void => this.#fail('a job that was recorded in a full store ran again')
-    await phase.retry(() => client.runOnce(`${PREFIX}job`, again, options))
+    await phase.retry(() => client.runOnce(`${PREFIX}job`, again, { rememberMs: DAY_MS, ...options }))
 
     phase.begin(`freeing the ${resource}`, STEP_MS)
     await phase.retry(() => data.deleteRange({ prefix: PREFIX }))

@@ -4,6 +4,7 @@ import { createClient } from '../workload/library.ts'
 import { UNTRACKED_PREFIX } from '../workload/operation.ts'
 import type { World } from '../world.ts'
 import { LatePhase } from './late-phase.ts'
+import { DAY_MS } from '../../../src/common/units.ts'
 
 const ID = `${UNTRACKED_PREFIX}hanging`
 const TTL_MS = 1500
@@ -28,7 +29,7 @@ export function expectHangingJobReplaced(world: World): void {
   }
   const runFirst = async (): Promise<void> => {
     await phase.retry(() =>
-      first.runOnce(ID, hang, { ...options, maxHoldMs }).catch((error: unknown) => {
+      first.runOnce(ID, hang, { rememberMs: DAY_MS, ...options, maxHoldMs }).catch((error: unknown) => {
         if (signal === undefined) throw error
         if (!(error instanceof BalsaError && error.reason === 'MAX_HOLD_EXCEEDED'))
           fail(`the call of a hanging job ended with ${String(error)}`)
@@ -43,7 +44,7 @@ export function expectHangingJobReplaced(world: World): void {
       hasRun = true
       if (!signal!.aborted) fail('a job ran beside a hanging one that was not told to stop')
     }
-    await phase.retry(() => second.runOnce(ID, replace, options))
+    await phase.retry(() => second.runOnce(ID, replace, { rememberMs: DAY_MS, ...options }))
     if (!hasRun) fail('a hanging job was recorded')
     await second.close()
   }

@@ -1,6 +1,7 @@
 import type { OnceResult } from '../../../src/client/jobs/once.ts'
 import { type Mirror, waitForRevision } from '../../../src/client/watches/mirror.ts'
 import { AbortedError, BalsaError } from '../../../src/common/errors.ts'
+import { DAY_MS } from '../../../src/common/units.ts'
 import { expectDeadHolderExpiry } from './expiry-bound.ts'
 import type { Swarm } from './swarm.ts'
 import type { WorldView } from '../world-view.ts'
@@ -27,8 +28,6 @@ const THINK_MS = 250
 
 /** The delay before a call that must eventually succeed is repeated, in milliseconds. */
 const RETRY_MS = 500
-
-const DAY_MS = 86_400_000
 
 const STYLES: readonly TaskStyle[] = ['plain', 'abortable', 'marking']
 
@@ -148,12 +147,12 @@ export class TaskRunner extends Contender {
   #runJob(job: WatchedJob): Promise<boolean> {
     const { rng, world } = this
     const named = rng.chance(0.25) ? world.locks[0] : undefined
-    const rememberMs = world.isInjectingFaults ? rng.pick([undefined, Infinity, 100, 2500]) : undefined
+    const rememberMs = world.isInjectingFaults ? rng.pick([DAY_MS, Infinity, 100, 2500]) : DAY_MS
     const waitMs = world.isInjectingFaults && rng.chance(0.1) ? rng.pick([0, 500]) : undefined
     const call = this.#newCall({ job, lock: named ?? job.lock })
     call.isImpatient = waitMs !== undefined
     const task = (turn: Turn): Promise<TaskRun> =>
-      this.#perform(call, turn, rng.pick(STYLES), (token) => job.finished(token, rememberMs ?? DAY_MS))
+      this.#perform(call, turn, rng.pick(STYLES), (token) => job.finished(token, rememberMs))
     const options = { ...call.options, lock: named?.name, rememberMs, waitMs, details: rng.chance(0.8) }
     return this.#settle(call, this.client.runOnce(job.id, task, options))
   }
@@ -165,7 +164,9 @@ export class TaskRunner extends Contender {
     const requests = new RequestLog(client)
     // The record may expire in the meantime.
     const decline = (): Promise<never> => Promise.reject(new AbortedError('declined'))
-    await client.runOnce(job.id, decline, { ttlMs: 1000, waitMs: 0 }).catch(ignoreBalsaError)
+    await client
+      .runOnce(job.id, decline, { rememberMs: DAY_MS, ttlMs: 1000, waitMs: 0 })
+      .catch(ignoreBalsaError)
     await client.close()
     if (!job.isDoneSince(revision)) return
     this.count('skips counted')

@@ -32,7 +32,7 @@ func main() {
 	})
 
 	withLease(kv, func(lease uint64) {
-		job := wait(locks.StartJob, &balsa.StartJobRequest{Id: os.Args[1], Lease: lease})
+		job := wait(locks.StartJob, &balsa.StartJobRequest{Id: os.Args[1], Lease: lease, RememberForever: true})
 		if job.Decision == balsa.JobDecision_JOB_DECISION_RUN {
 			work("running the job", job.Token)
 			cluster.Call(locks.FinishJob, &balsa.FinishJobRequest{Handle: job.Handle, Succeeded: true})

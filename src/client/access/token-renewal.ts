@@ -2,6 +2,7 @@ import { resolve } from 'node:path'
 import { type Clock, sleep, timeOfDay, waitAtMost } from '../../common/clock.ts'
 import { InvalidArgumentError } from '../../common/errors.ts'
 import { claimsIn } from '../../wire/access/issuers.ts'
+import { detached } from '../network/detached.ts'
 import { checkToken, readTokenFile, type RenewingLogin } from './credentials.ts'
 
 /** The source is asked at most this often, and this often again because of refusals. */
@@ -101,7 +102,11 @@ export class TokenRenewal {
 
   async #renew(delayMs: number): Promise<void> {
     if (delayMs > 0) await sleep(this.#clock, delayMs)
-    await waitAtMost(this.#clock, MAX_WAIT_MS, this.#load())
+    await waitAtMost(
+      this.#clock,
+      MAX_WAIT_MS,
+      detached(() => this.#load()),
+    )
     this.#renewal = undefined
     this.#isAwaited = false
   }

@@ -1,5 +1,12 @@
 import { type BalsaError, PermissionDeniedError, UnauthenticatedError } from '../../common/errors.ts'
-import { CALL_OPTIONS, type CallOptions, checkOptions, checkTimeout, signalOf } from '../calls/arguments.ts'
+import {
+  CALL_OPTIONS,
+  type CallOptions,
+  checkOptions,
+  checkTimeout,
+  copyOptions,
+  signalOf,
+} from '../calls/arguments.ts'
 import { callCluster, callRuntime, isNodeUnavailable } from '../network/cluster-call.ts'
 import { MAX_BALANCED_ATTEMPTS } from '../search/search.ts'
 import { promiseOf } from '../calls/promise.ts'
@@ -32,9 +39,10 @@ export function writeAccessControl(
 ): Promise<void> {
   const { namespace, requests } = deps
   return promiseOf(method, undefined, (resolve, reject) => {
+    const copy = copyOptions(options)
     toWireChange(change, namespace)
       .then((wireChange) => {
-        requests.write({ type: 'rights', ...wireChange }, options, () => resolve(), reject)
+        requests.write({ type: 'rights', ...wireChange }, copy, () => resolve(), reject)
       })
       .catch(reject)
   })

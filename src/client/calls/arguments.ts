@@ -22,6 +22,9 @@ export type Pairs = readonly (readonly [Bytes, Value])[]
 /** Keys and their values, as pairs, a Map or a plain object. */
 export type KeyValues = Pairs | ReadonlyMap<Bytes, Value> | Readonly<Record<string, Value>>
 
+/** A point in time: a `Date`, a `Temporal.Instant` or a `Temporal.ZonedDateTime`. */
+export type Instant = Date | { readonly epochMilliseconds: number }
+
 /** Options accepted by every call. */
 export interface CallOptions {
   /** Timeout in milliseconds, including retries. Default: the client's `timeoutMs`. */
@@ -100,8 +103,8 @@ export interface ReadOptions extends CallOptions {
    * serves it.
    */
   readonly revision?: number | undefined
-  /** Instead of `revision`: read the keys as of this time, or slightly later. `BalsaClient.revisionAt` tells which. */
-  readonly at?: Date | undefined
+  /** Instead of `revision`: read the keys as of this time, or slightly earlier. `BalsaClient.revisionAt` tells which. */
+  readonly at?: Instant | undefined
   /** Include `created` and `modified` in each entry, and `time` in each change. This takes another round trip. */
   readonly times?: boolean | undefined
 }
@@ -160,8 +163,8 @@ export interface ClientOptions {
   readonly waitForLookups?: boolean | undefined
   /**
    * If true, calls fail with UNAVAILABLE during an outage instead of waiting for their timeout, or with OUTCOME_UNKNOWN if
-   * they are writes that were already sent. They still wait out a failover. It does not affect locks, elections, jobs,
-   * watches, mirrors, `connect` or automatic renewals. Default: false.
+   * they are writes that were already sent. They still wait out a failover. It does not affect locks, elections,
+   * watches, mirrors, `connect` or automatic renewals. `runOnce` then waits for one timeout. Default: false.
    */
   readonly failFast?: boolean | undefined
   /** TLS certificates. Setting this, or using any `https://` endpoint, turns on TLS for all connections. */
@@ -387,6 +390,11 @@ export function checkOptions<Options extends object>(
     }
   }
   return options
+}
+
+/** For a call that reads its options after it has returned. Anything but an object is left for validation to reject. */
+export function copyOptions<Options extends object | undefined>(options: Options): Options {
+  return typeof options === 'object' && options !== null ? { ...options } : options
 }
 
 /** For options that are taken apart before `checkOptions` sees the rest. Throws InvalidArgumentError. */

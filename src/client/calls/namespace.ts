@@ -2,7 +2,7 @@ import { NO_BYTES } from '../../wire/encoding/protobuf.ts'
 import { keyAfter, type KeyRange, prefixEnd } from '../../wire/keys/range.ts'
 import type { KeyEntry } from '../../wire/types.ts'
 import { type Bytes, keyBytes, prefixBytes, type SizeLimits, lookupKey } from './arguments.ts'
-import { type WatchedChange, changeOf, Entry, type OwnBytes } from './results.ts'
+import { type Change, changeOf, Entry, type OwnBytes, ownKey } from './results.ts'
 import { keyRange, type Range } from '../keys/scan.ts'
 import { unpooled } from '../../common/unpooled.ts'
 
@@ -57,7 +57,7 @@ export class Namespace {
   // ---- to the caller ----
 
   keyOf(stored: KeyEntry): OwnBytes {
-    return new Uint8Array(this.#stripped(stored).key)
+    return ownKey(this.#stripped(stored).key)
   }
 
   entry(stored: KeyEntry): Entry {
@@ -69,7 +69,7 @@ export class Namespace {
     return stored.map((item) => item && this.entry(item))
   }
 
-  change(stored: KeyEntry): WatchedChange {
+  change(stored: KeyEntry): Change {
     return changeOf(this.#stripped(stored))
   }
 

@@ -1,5 +1,5 @@
 import type { Clock } from '../../common/clock.ts'
-import { type BalsaError, InvalidArgumentError } from '../../common/errors.ts'
+import { AbortedError, type BalsaError, InvalidArgumentError } from '../../common/errors.ts'
 import { mayBeFast } from '../../wire/exchange/fast-writes.ts'
 import type { LeaseQuery, LeaseStatus } from '../../wire/keys/leases.ts'
 import { type RangeQuery, WHOLE_RANGE } from '../../wire/keys/range.ts'
@@ -26,9 +26,9 @@ import {
   type WriteOptions,
 } from './arguments.ts'
 import { type CallBody, requestBytes } from '../dispatch/calls.ts'
-import { promiseOf } from './promise.ts'
+import { promiseOf, resultOf } from './promise.ts'
 import type { Dispatcher } from '../dispatch/dispatcher.ts'
-import { keyRange, PagedScan, type Range, type ReadPage, type ScanOptions } from '../keys/scan.ts'
+import { keyRange, PagedScan, type PageSource, type Range, type ScanOptions } from '../keys/scan.ts'
 import { operationOf } from '../keys/transaction.ts'
 import type { TimesQuery } from '../../wire/keys/times.ts'
 import { checkAt, readWithTimes, type TimesOptions, type TimesSource } from '../keys/times.ts'
@@ -271,7 +271,7 @@ export class Requests {
       waitsForRateLimit: waitsForRateLimit || this.waitsForRateLimit,
       readTimes: (...args) => this.readTimes(...args, waitsForRateLimit),
     }
-    return readWithTimes(source, options, read)
+    return readWithTimes(source, { ...options }, read)
   }
 
   /**
@@ -305,10 +305,11 @@ export class Requests {
       ...overrides,
     }
     const revision = readOptions.revision === undefined ? 0 : checkRevision(readOptions.revision)
-    checkAt(readOptions)
+    const atMs = checkAt(readOptions)
+    if (atMs !== undefined) readOptions.at = new Date(atMs)
     // A method that yields bare keys has no place for times.
     const times = readOptions.times && !overrides.keysOnly
-    const read: ReadPage = (page, at, isFirst) =>
+    const read: PageSource['read'] = (page, at, isFirst) =>
       promiseOf(method, undefined, (resolve, reject) => {
         // One page can exceed a byte limit for longer than the default timeout, so no attempt would get past it.
         const waits = !isFirst && readOptions.timeoutMs === undefined
@@ -323,14 +324,21 @@ export class Requests {
           waits,
         )
       })
+    const assertActive = (): void => this.assertActive(readOptions.signal)
     return new PagedScan(
-      read,
+      { read, assertActive: () => resultOf(method, assertActive) },
       query,
       limit === undefined ? Infinity : checkCount('limit', limit),
       revision,
       convert,
       sizer,
     )
+  }
+
+  /** For iterators, which must not go on with what they have already received. Throws AbortedError. */
+  assertActive(signal: AbortSignal | undefined): void {
+    if (signal?.aborted) throw new AbortedError('the call was aborted', { cause: signal.reason })
+    if (this.#dispatcher.closed && !this.#outlivesClose) throw new AbortedError('the client is closed')
   }
 
   #failsFast(options: CallOptions | undefined): boolean {

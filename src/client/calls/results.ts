@@ -21,50 +21,48 @@ export interface CasResult extends WriteResult {
   readonly current?: Entry
 }
 
-/** A change to one key. */
-export interface Change {
-  readonly type: 'put' | 'delete'
+/** A change to one key. Testing its `type` tells the compiler whether it has an `entry`. */
+export type Change = {
   readonly key: OwnBytes
   /** The key as UTF-8 text. Invalid bytes become U+FFFD. */
   readonly keyText: string
   readonly revision: number
-  /** The entry after the change. Absent for a deletion. */
-  readonly entry?: Entry
   /** The entry before the change. Present only for a watch with the `previous` option, and if the key existed. */
   readonly previous?: Entry
   /** The time of the change. Present only with the `times` option, and undefined if unknown. */
   readonly time?: RevisionTime | undefined
-}
-
-/** A change from a watch or mirror. Testing its `type` tells the compiler whether it has an `entry`. */
-export type WatchedChange = Change &
-  ({ readonly type: 'put'; readonly entry: Entry } | { readonly type: 'delete' })
+} & (
+  { readonly type: 'put'; readonly entry: Entry } | { readonly type: 'delete'; readonly entry?: undefined }
+)
 
 /** Converts an entry to a change. Version 0 means a deletion. */
-export function changeOf(stored: KeyEntry): WatchedChange {
+export function changeOf(stored: KeyEntry): Change {
   const { spans }: TimedEntry = stored
-  const change = untimedChangeOf(stored)
+  const change = stored.version === 0 ? deletionOf(stored.key, stored.modRevision) : putOf(new Entry(stored))
   return spans === undefined ? change : Object.assign(change, { time: timeIn(spans, change.revision) })
 }
 
-function untimedChangeOf(stored: KeyEntry): WatchedChange {
-  const revision = stored.modRevision
-  if (stored.version === 0) return withKeyText({ type: 'delete', key: new Uint8Array(stored.key), revision })
-  const entry = new Entry(stored)
-  return withKeyText({ type: 'put', key: entry.key, revision, entry })
+export function putOf(entry: Entry): Change {
+  return { type: 'put', key: ownKey(entry.key), keyText: entry.keyText, revision: entry.modRevision, entry }
 }
 
-const KEY_TEXT = Object.freeze({
-  get(this: { readonly key: Uint8Array }): string {
-    return bytesToString(this.key, 'utf8')
+export function deletionOf(key: Uint8Array, revision: number): Change {
+  return { type: 'delete', key: ownKey(key), keyText: bytesToString(key, 'utf8'), revision }
+}
+
+export function childOf(key: OwnBytes, isFolder: boolean): Child {
+  return { key, keyText: bytesToString(key, 'utf8'), isFolder }
+}
+
+const KEY_TO_JSON = Object.freeze({
+  value(this: Uint8Array): string | { base64: string } {
+    return isUtf8(this) ? bytesToString(this, 'utf8') : { base64: bytesToString(this, 'base64') }
   },
 })
 
-/** Adds a `keyText` getter like that of `Entry`: decoded on access, and excluded from JSON and comparisons. */
-export function withKeyText<const Item extends { readonly key: OwnBytes }>(
-  item: Item,
-): Item & { readonly keyText: string } {
-  return Object.defineProperty(item, 'keyText', KEY_TEXT) as Item & { readonly keyText: string }
+/** Copies a key for a result. In JSON, it is text, or `{ base64 }` if it is not UTF-8, also after a spread of the result. */
+export function ownKey(key: Uint8Array): OwnBytes {
+  return Object.defineProperty(new Uint8Array(key), 'toJSON', KEY_TO_JSON)
 }
 
 export interface DeletedRange {

@@ -2,12 +2,15 @@ import type { Clock } from '../../common/clock.ts'
 import { UnavailableError } from '../../common/errors.ts'
 import type { ErrorDetail } from '../../wire/errors/error-detail.ts'
 import type { ServerResponse } from '../../wire/exchange/frames.ts'
-import { currentMoment, maxElapsedMs, type Moment } from '../leases/moment.ts'
+import { currentMoment, maxElapsedMs, type Moment, suspendedMs } from '../leases/moment.ts'
 import type { NodeStream } from './node-stream.ts'
 import type { Call, FrameSummary } from './calls.ts'
 
 /** Nodes end a session after ten minutes without a write. The last minute is left for retries and clock drift. */
 const MAX_IDLE_MS = 9 * 60_000
+
+/** If the wall clock has gained more than this on the monotonic one, the machine may have been suspended. */
+const MAX_CLOCK_STEP_MS = 1000
 
 /** A request awaiting its response. */
 interface PendingRequest {
@@ -16,8 +19,11 @@ interface PendingRequest {
 }
 
 /**
- * Holds the session for a client's writes. It is opened before the first write and replaced when it may have
- * expired. It survives reconnects and leader changes.
+ * Holds the session for a client's writes. It is opened before the first write, and replaced when it may have expired.
+ *
+ * New writes use a session only on the stream that opened it. After a reconnect, this process may be one of several copies
+ * of a virtual machine, which would give different writes the same numbers. So the session then carries only the retries of
+ * its open writes, and is replaced once those have ended.
  */
 export class SessionHolder {
   readonly #clock: Clock
@@ -26,12 +32,9 @@ export class SessionHolder {
   #activeAt: Moment
   /** Becomes `#activeAt` when a write with at least this sequence number succeeds. */
   #unconfirmed: { readonly sequence: number; readonly at: Moment } | undefined
-  /**
-   * A session to close before the next one is opened. Otherwise the client would occupy two, and an abandoned write could
-   * be applied after later ones.
-   */
+  /** A session to close, so that the client does not occupy two. */
   #retired: ClientSession | undefined
-  /** The request that closes the retired session, or else opens the next one. */
+  /** The request that opens the next session, or that closes the retired one first. */
   #opening: PendingRequest | undefined
   #closing: (PendingRequest & { readonly done: () => void }) | undefined
 
@@ -49,12 +52,14 @@ export class SessionHolder {
    * given up beforehand: if the connection has died too, a write in it would end with an unknown outcome. It stays while
    * a write is unresolved, because only that session can recognize the retry.
    */
-  beginBatch(): ClientSession | undefined {
+  beginBatch(stream: NodeStream): ClientSession | undefined {
     const session = this.#current
     if (session === undefined || (this.#unconfirmed !== undefined && !session.settled)) return session
     const now = currentMoment(this.#clock)
     this.#unconfirmed = { sequence: session.next, at: now }
-    if (session.settled && maxElapsedMs(this.#activeAt, now) >= MAX_IDLE_MS) {
+    // A resumed copy does not know yet that its connection is dead.
+    const mayBeCopy = session.stream !== stream || suspendedMs(this.#activeAt, now) > MAX_CLOCK_STEP_MS
+    if (session.settled && (mayBeCopy || maxElapsedMs(this.#activeAt, now) >= MAX_IDLE_MS)) {
       this.#retired = session
       this.#current = undefined
     }
@@ -69,14 +74,20 @@ export class SessionHolder {
     this.#unconfirmed = undefined
   }
 
-  /** Sends the next request that leads to a session, unless one is already in flight. */
-  open(id: number, stream: NodeStream): void {
+  /** Sends the next requests that lead to a session, unless they are already in flight. */
+  open(nextId: () => number, stream: NodeStream): void {
     if (this.#opening !== undefined) return
-    this.#opening = { id, stream }
     this.#activeAt = currentMoment(this.#clock)
     this.#unconfirmed = undefined
-    if (this.#retired === undefined) stream.add({ id, body: { type: 'openSession', ttlMs: 0 } }, 0)
-    else stream.add({ id, body: { type: 'closeSession', session: this.#retired.id } }, 0)
+    const retired = this.#retired
+    if (retired !== undefined) {
+      const id = nextId()
+      stream.add({ id, body: { type: 'closeSession', session: retired.id } }, 0)
+      // Until the session is closed, an abandoned write could be applied after those of the next one.
+      if (retired.hasAbandonedWrite) return void (this.#opening = { id, stream })
+    }
+    this.#opening = { id: nextId(), stream }
+    stream.add({ id: this.#opening.id, body: { type: 'openSession', ttlMs: 0 } }, 0)
   }
 
   /** Forgets a session that the cluster no longer knows. */
@@ -86,9 +97,10 @@ export class SessionHolder {
 
   /** Closes the session, on a best-effort basis since it would expire anyway. Returns false if there is none. */
   close(id: number, stream: NodeStream, done: () => void): boolean {
-    if (this.#current === undefined) return false
+    const session = this.#current ?? this.#retired
+    if (session === undefined) return false
     this.#closing = { id, stream, done }
-    stream.add({ id, body: { type: 'closeSession', session: this.#current.id } }, 0)
+    stream.add({ id, body: { type: 'closeSession', session: session.id } }, 0)
     stream.flush()
     return true
   }
@@ -114,12 +126,14 @@ export class SessionHolder {
   handleResponse({ id, body }: ServerResponse, summary: FrameSummary): ErrorDetail | undefined {
     if (id === this.#closing?.id) this.#closing.done()
     if (id !== this.#opening?.id) return undefined
+    const { stream } = this.#opening
     this.#opening = undefined
-    if (this.#retired !== undefined) {
+    if (this.#retired?.hasAbandonedWrite) {
       const shouldRetry = body.type === 'error' && summary.recordError(body.error, false)
       if (!shouldRetry) this.#retired = undefined
     } else if (body.type === 'result' && body.result.session > 0) {
-      this.#current = new ClientSession(body.result.session)
+      this.#retired = undefined
+      this.#current = new ClientSession(body.result.session, stream)
     } else if (body.type !== 'error') {
       summary.unusable = new UnavailableError('a node opened a session but did not return its id')
     } else if (!summary.recordError(body.error, false)) {
@@ -139,15 +153,20 @@ export class ClientSession {
   static readonly WINDOW = 2048
 
   readonly id: number
+  /** The stream that opened it. */
+  readonly stream: NodeStream
   /** True once a write in this session has succeeded. */
   used = false
+  /** True once a write has ended without a known outcome, and so may still be applied. */
+  hasAbandonedWrite = false
   #next = 1
   #firstUnacked = 1
   /** 1 for each sequence number in the window that is awaiting its response. */
   readonly #awaited = new Uint8Array(ClientSession.WINDOW)
 
-  constructor(id: number) {
+  constructor(id: number, stream: NodeStream) {
     this.id = id
+    this.stream = stream
   }
 
   /** The lowest sequence number awaiting its response or, if there is none, the next one to be assigned. */

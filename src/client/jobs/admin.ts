@@ -34,7 +34,8 @@ const BATCH_SIZE = 200
 export async function* listJobs(
   client: JobClient,
   prefix: string,
-  options?: JobsOptions,
+  options: JobsOptions | undefined,
+  assertActive: () => void,
 ): AsyncGenerator<JobInfo> {
   if (typeof prefix !== 'string') throw new InvalidArgumentError('the prefix must be a string')
   const { after, limit, reverse, ...call } = checkOptions(options, JOBS_OPTIONS) ?? {}
@@ -44,8 +45,12 @@ export async function* listJobs(
   const read: JobReader = async (keys) =>
     (await client.read(keys, pacedByDefault({ ...call, revision: scan.revision }))).entries
   async function* jobsAt(keys: readonly string[]): AsyncGenerator<JobInfo> {
-    for (const job of await Promise.all(keys.map((key) => jobAt(key, prefix, read))))
-      if (job !== undefined && job.id !== after && remaining-- > 0) yield job
+    for (const job of await Promise.all(keys.map((key) => jobAt(key, prefix, read)))) {
+      if (job === undefined || job.id === after || remaining-- <= 0) continue
+      assertActive()
+      yield job
+    }
+    assertActive()
   }
   const batch: string[] = []
   for await (const { keyText } of scan) {
@@ -69,7 +74,7 @@ export async function forgetJob(
   options?: CallOptions,
 ): Promise<{ forgotten: boolean }> {
   checkJobId(id)
-  const call = pacedByDefault(checkOptions(options, CALL_OPTIONS) ?? {})
+  const call = pacedByDefault({ ...checkOptions(options, CALL_OPTIONS) })
   for (;;) {
     const [{ entries }, details] = await Promise.all([
       client.read([recordKey(id)], call),

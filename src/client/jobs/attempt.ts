@@ -1,4 +1,4 @@
-import { inspect } from 'node:util'
+import { inspect, types } from 'node:util'
 import { timeOfDay, type Timer } from '../../common/clock.ts'
 import { BalsaError, isRateLimited, ResourceExhaustedError } from '../../common/errors.ts'
 import {
@@ -163,7 +163,7 @@ export class Attempt {
   }
 
   /** Notes in the details why the attempt did not finish the job. Never rejects: the caller needs the original error. */
-  async reportFailure(error: unknown): Promise<void> {
+  async reportFailure(message: string): Promise<void> {
     const { reporter } = this.#deps
     const details = this.#finalDetails('failed')
     if (details === undefined) return
@@ -172,7 +172,7 @@ export class Attempt {
         timeoutMs: REPORT_TIMEOUT_MS,
       })
     try {
-      const [full, brief] = failureNotes(details, failureText(error))
+      const [full, brief] = failureNotes(details, message)
       await write(full).catch((refusal: BalsaError) => {
         if (refusal.reason !== 'QUOTA_EXCEEDED') throw refusal
         return write(brief)
@@ -186,12 +186,14 @@ export class Attempt {
    * Records success. Even if a lock is lost by now, the record keeps later callers from running the task yet again.
    * Waits out an outage for as long as the id's lock is held, and the lease limit for one timeout.
    *
+   * @param problem listed as the job's last failure
    * @returns why the locks may not have been held throughout, or undefined if they were
    */
-  async record(): Promise<BalsaError | undefined> {
+  async record(problem?: string): Promise<BalsaError | undefined> {
     const { runtime, timeoutMs } = this.#deps
     const finishedAt = runtime.clock.now()
     let details = this.#finalDetails('done')
+    if (details !== undefined && problem !== undefined) [details] = failureNotes(details, problem)
     let leaseId = this.#stored?.lease
     const hasSpareTime =
       leaseId !== undefined && finishedAt - this.#storedAt < spareMsOf(this.#job.rememberMs)
@@ -295,11 +297,14 @@ export class Attempt {
   }
 }
 
-function failureText(error: unknown): string {
-  if (!(error instanceof Error)) return inspect(error)
+/** Describes a task's error. Its message can hold a secret, such as the command line of a program that failed. */
+export function failureText(error: unknown, hasMessage: boolean): string {
+  if (!(error instanceof Error || types.isNativeError(error)))
+    return hasMessage ? inspect(error) : `a thrown ${typeof error}`
+  const { message, code, name } = error as Error & { readonly code?: unknown }
   // Node's error for a refused connection has no message if the host has several addresses.
-  const { message, code, name } = error as NodeJS.ErrnoException
-  return `${message || (code ?? name)}`
+  if (hasMessage && message) return `${message}`
+  return typeof code === 'string' || typeof code === 'number' ? `${name} (${code})` : `${name}`
 }
 
 /** The details of an attempt that starts now, and holds the id's lock with `lease`. */

@@ -3,7 +3,7 @@ import { CALL_OPTIONS, checkCount, checkFunction, checkOptions, MAX_TIMEOUT_MS }
 import { anyOf } from '../calls/abort-signals.ts'
 import { withDeadline } from '../calls/deadline.ts'
 import { lostError, type RunningTasks, unfinishedError } from '../locks/exclusive.ts'
-import { type HoldLimit, runWithinLimit } from '../locks/hold-limit.ts'
+import { HoldLimit } from '../locks/hold-limit.ts'
 import { Lock } from '../locks/locks.ts'
 import {
   checkQueueOptions,
@@ -13,30 +13,34 @@ import {
   reachFront,
 } from '../locks/queue.ts'
 import { isOutage, retryOutages } from '../calls/retry.ts'
-import { Attempt, type AttemptDeps } from './attempt.ts'
+import { Attempt, type AttemptDeps, failureText } from './attempt.ts'
 import { checkJobId, isDone, type JobClient } from './keys.ts'
-import { NO_PROGRESS, openJob } from './opening.ts'
+import { NO_PROGRESS, openJob, type Opening, type OpeningOptions } from './opening.ts'
 import { TaskArgument } from './task-argument.ts'
 import type { Place } from '../locks/join.ts'
-import { DEFAULT_REMEMBER_MS } from '../../coordination/job-record.ts'
+import { ID_ENDS_IN_SLASH } from '../../coordination/job-record.ts'
 import { JOB_LOCK_VALUE } from '../../coordination/job-transactions.ts'
 
 export interface OnceOptions extends Omit<LockOptions, 'permits' | 'mode'> {
   /**
    * The retention of the record that the task has finished, in milliseconds. After that, the next call runs the task
-   * again. `Infinity` keeps the record forever. Default: one day.
+   * again. `Infinity` keeps the record forever, as a migration needs.
    */
-  readonly rememberMs?: number | undefined
+  readonly rememberMs: number
   /**
    * The name of a lock to hold in addition to the id's, so that jobs with different ids do not overlap. The task gets
    * this lock's key and token.
    */
   readonly lock?: string | undefined
-  /**
-   * False stores no details in `ID.balsa-job`, and so no error messages. `jobs` then lists the job only once it is done.
-   * Default: true.
-   */
+  /** False stores no details in `ID.balsa-job`. `jobs` then lists the job only once it is done. Default: true. */
   readonly details?: boolean | undefined
+  /**
+   * True stores the message of the task's error in the details, where every reader of the job's keys can see it. Default:
+   * only the error's name and code.
+   */
+  readonly storeErrorMessage?: boolean | undefined
+  /** True fails with UNAVAILABLE if the call finds the cluster in an outage, instead of waiting for its end. */
+  readonly failFast?: boolean | undefined
 }
 
 /** `ran` is false if another caller has finished the task, or the id is the key of another job's details. */
@@ -47,6 +51,7 @@ const ONCE_OPTIONS = new Set([
   'rememberMs',
   'lock',
   'details',
+  'storeErrorMessage',
   'ttlMs',
   'waitMs',
   ...CALL_OPTIONS,
@@ -59,6 +64,10 @@ export interface OnceDeps {
   readonly client: JobClient
   readonly queue: QueueDeps
   readonly tasks: RunningTasks
+  /** False if the client has never reached its cluster, so that its endpoints may be wrong. */
+  readonly hasReachedCluster: () => boolean
+  /** The client's option. */
+  readonly failFast: boolean
   /** Its requests outlive `close`, so that a task that finishes during a shutdown is still recorded. */
   readonly attempt: AttemptDeps
 }
@@ -74,9 +83,10 @@ export async function runOnce<Result>(
   deps: OnceDeps,
   id: string,
   task: (lock: Lock) => Result,
-  given: OnceOptions | undefined,
+  given: OnceOptions,
 ): Promise<OnceResult<Awaited<Result>>> {
   checkJobId(id)
+  if (id.endsWith('/')) throw new InvalidArgumentError(ID_ENDS_IN_SLASH)
   checkFunction('the task', task)
   const options = checkOnceOptions(id, given)
   const claim = await withDeadline(
@@ -86,37 +96,60 @@ export async function runOnce<Result>(
     (signal) => claimJob(deps, id, { ...options, signal }),
   )
   if (claim === undefined) return { ran: false }
-  const limit = {
-    runtime: deps.queue.runtime,
-    maxHoldMs: options.maxHoldMs,
-    label: `job ${JSON.stringify(id)}`,
-  }
-  return { ran: true, result: await deps.tasks.run(claim.locks, () => runClaimed(claim, limit, task)) }
+  const limit = new HoldLimit(deps.queue.runtime, options.maxHoldMs, `job ${JSON.stringify(id)}`, claim.locks)
+  const run = (): Promise<Awaited<Result>> => runClaimed(claim, limit, task, options)
+  return { ran: true, result: await deps.tasks.run(claim.locks, run) }
 }
 
-function checkOnceOptions(id: string, given: OnceOptions | undefined): OnceOptions {
-  const options = checkOptions(given, ONCE_OPTIONS) ?? {}
-  const { rememberMs, lock, details = true } = options
-  if (typeof details !== 'boolean') throw new InvalidArgumentError('details must be true or false')
+function checkOnceOptions(id: string, given: OnceOptions): OnceOptions {
+  const { rememberMs, ...options } = { ...checkOptions(given, ONCE_OPTIONS) }
+  if (rememberMs === undefined)
+    throw new InvalidArgumentError(
+      'rememberMs is required: pass Infinity for a job that must never run again, such as a migration, ' +
+        'or else the milliseconds for which its id stays in use',
+    )
+  if (rememberMs !== Infinity) checkCount('rememberMs', rememberMs)
+  for (const name of ['details', 'storeErrorMessage', 'failFast'] as const)
+    if (typeof (options[name] ?? true) !== 'boolean')
+      throw new InvalidArgumentError(`${name} must be true or false`)
   checkQueueOptions(options)
-  if (rememberMs !== undefined && rememberMs !== Infinity) checkCount('rememberMs', rememberMs)
+  const { lock } = options
   if (lock !== undefined && (typeof lock !== 'string' || lock === '' || lock === id))
     throw new InvalidArgumentError("a job's lock must have a non-empty name that differs from the job's id")
-  return options
+  return { ...options, rememberMs }
+}
+
+/**
+ * Waits out an outage, because a scheduler makes each call only once. After `rememberMs`, a missing record would no longer
+ * prove that nobody has run the job in the meantime.
+ */
+async function openPatiently(
+  deps: OnceDeps,
+  id: string,
+  options: OpeningOptions & OnceOptions,
+): Promise<Opening | undefined> {
+  const { client, queue } = deps
+  const { clock } = queue.runtime
+  const deadline = clock.now() + Math.min(options.waitMs ?? Infinity, options.rememberMs)
+  for (let { timeoutMs } = options; ;) {
+    try {
+      return await openJob(client, queue, id, { ...options, timeoutMs })
+    } catch (err) {
+      const remainingMs = Math.floor(deadline - clock.now())
+      const mayWait = deps.hasReachedCluster() && !(options.failFast ?? deps.failFast)
+      if (!isOutage(err) || !mayWait || remainingMs <= 0) throw err
+      queue.reporter.log('warn', { job: id, err }, 'a job is waiting for the cluster')
+      timeoutMs = remainingMs < queue.requests.timeoutMs ? remainingMs : options.timeoutMs
+    }
+  }
 }
 
 /** Resolves to undefined if the job is done. Starts over if a lock is lost before the task can start. */
 async function claimJob(deps: OnceDeps, id: string, options: OnceOptions): Promise<Claim | undefined> {
   const { client, queue } = deps
-  const {
-    rememberMs = DEFAULT_REMEMBER_MS,
-    ttlMs = DEFAULT_TTL_MS,
-    details = true,
-    signal,
-    stopSignal,
-  } = options
+  const { rememberMs, ttlMs = DEFAULT_TTL_MS, details = true, signal, stopSignal } = options
   const since = queue.runtime.clock.now()
-  let opening = await openJob(client, queue, id, { ...options, rememberMs, ttlMs, details })
+  let opening = await openPatiently(deps, id, { ...options, ttlMs, details })
   if (opening === undefined) return undefined
   const acquire = async (name: string, value: string, stop?: AbortSignal, place?: Place): Promise<Lock> =>
     new Lock(await reachFront(client, queue, name, value, { ...options, stopSignal: stop }, since, place))
@@ -180,37 +213,44 @@ async function runClaimed<Result>(
   { locks, attempt }: Claim,
   limit: HoldLimit,
   task: (lock: Lock) => Result,
+  { storeErrorMessage = false }: OnceOptions,
 ): Promise<Awaited<Result>> {
   const lock = locks.at(-1)!
   const job = limit.label
-  const record = (result: unknown): Promise<BalsaError | undefined> =>
-    attempt.record().catch(async (error: unknown) => {
+  const record = (result: unknown, problem: string | undefined): Promise<BalsaError | undefined> =>
+    attempt.record(problem).catch(async (error: unknown) => {
       if (!(error instanceof BalsaError)) throw error
       const message = `${job} ran, but could not be recorded, so it may run again: ${error.message}`
       const failure = new JobNotRecordedError(message, { cause: error, result })
       if (isOutage(error)) attempt.recordLater()
-      else await attempt.reportFailure(failure)
+      else await attempt.reportFailure(failure.message)
       throw failure
     })
-  let result: Awaited<Result>
-  let unnoticedLoss: BalsaError | undefined
+  const excess = (): string | undefined =>
+    limit.exceeded && `${limit.exceeded.reason}: ${limit.exceeded.message}`
   const argument = new TaskArgument(lock)
   const renewals = attempt.keepDetails()
+  let result: Awaited<Result>
   try {
-    result = await runWithinLimit(locks, limit, () => task(argument.lock))
-    if (!lock.hasFinished) {
-      // A task can learn of a shutdown without its argument.
-      if (argument.wasUsed || locks[0]!.wasStopped) throw unfinishedError(job, locks, result)
-      const cause = lock.signal.reason as BalsaError
-      if (cause.reason !== 'MAX_HOLD_EXCEEDED') unnoticedLoss = cause
-    }
+    result = await limit.run(() => task(argument.lock))
   } catch (error) {
-    await (lock.isMarkedFinished ? record(undefined) : attempt.reportFailure(error))
-    throw error
-  } finally {
-    renewals.cancel()
+    const failure = limit.explain(error)
+    const ending = lock.isMarkedFinished
+      ? record(undefined, excess())
+      : attempt.reportFailure(excess() ?? failureText(error, storeErrorMessage))
+    await ending.finally(() => renewals.cancel())
+    throw failure
   }
-  const loss = (await record(result)) ?? unnoticedLoss
+  renewals.cancel()
+  // A task can learn of a shutdown without its argument.
+  if (!lock.hasFinished && (argument.wasUsed || locks[0]!.wasStopped)) {
+    const failure = limit.explain(limit.exceeded ?? unfinishedError(job, locks, result), result)
+    await attempt.reportFailure(excess() ?? (failure as Error).message)
+    throw failure
+  }
+  const unnoticedLoss = lock.hasFinished ? undefined : (lock.signal.reason as BalsaError)
+  const loss = (await record(result, excess())) ?? unnoticedLoss
+  if (limit.exceeded !== undefined) throw limit.explain(limit.exceeded, result)
   if (loss !== undefined)
     throw lostError(`${job} ran and is recorded, but its lock may have been lost`, loss, result)
   return result

@@ -15,7 +15,7 @@ import type { QueueDeps } from '../locks/queue.ts'
 import { DETAILS_REFUSED, limitBehind, newDetails } from './attempt.ts'
 import { isDone, type JobClient, namesDetails, storedJob } from './keys.ts'
 
-interface OpeningOptions extends CallOptions {
+export interface OpeningOptions extends CallOptions {
   readonly lock?: string | undefined
   readonly details: boolean
   readonly rememberMs: number
@@ -46,7 +46,7 @@ export async function openJob(
 ): Promise<Opening | undefined> {
   const ended = new AbortController()
   const signal = anyOf(options.signal, options.stopSignal, ended.signal)
-  const call = { signal, timeoutMs: options.timeoutMs }
+  const call = { signal, timeoutMs: options.timeoutMs, failFast: options.failFast }
   try {
     if ((await isDone(client, id, call)) || (await namesDetails(client, id, call))) return undefined
     return await claim(deps, id, { ...options, signal })

@@ -8,7 +8,7 @@ import {
   type SizeLimits,
 } from '../calls/arguments.ts'
 import type { DeletedRange } from '../calls/results.ts'
-import { keyRange, type Range, type ScanOptions } from './scan.ts'
+import { keyRange, type Range, rangeToChange, type ScanOptions } from './scan.ts'
 import { type Runtime, pause } from '../network/runtime.ts'
 import type { CompositeCall } from '../calls/composite-call.ts'
 import { pacedByDefault } from '../calls/pacing.ts'
@@ -54,7 +54,7 @@ export async function deleteInBatches(
   if (!Number.isSafeInteger(batchSize) || batchSize < 1)
     throw new InvalidArgumentError('batchSize must be a positive integer')
   if (onProgress !== undefined && onProgress !== null) checkFunction('onProgress', onProgress)
-  const { from: start, to } = keyRange(range, limits)
+  const { from: start, to } = keyRange(rangeToChange(range), limits)
   const later = pacedByDefault(call)
   for (let from = start, deleted = 0; ;) {
     const startedAt = runtime.clock.now()
@@ -65,16 +65,17 @@ export async function deleteInBatches(
       pageSize: Math.min(batchSize, MAX_PAGE_SIZE),
     }
     for await (const key of client.keys({ from, to }, page)) [count, last] = [count + 1, key]
-    const end = count < batchSize ? undefined : keyAfter(last)
-    const batch = await client.deleteRange({ from, to: end ?? to }, later)
+    const isLast = count < batchSize
+    const end = isLast ? to : keyAfter(last)
+    const batch = await client.deleteRange({ from, ...(end && { to: end }) }, later)
     const progress = { deleted: (deleted += batch.deleted), revision: batch.revision }
     try {
       onProgress?.(progress)
     } catch (error) {
       throw outer.exempt(error)
     }
-    if (end === undefined) return progress
-    from = end
+    if (isLast) return progress
+    from = end!
     // Resting as long as the batch took leaves the nodes time for others, and more of it the busier they are.
     await pause(runtime, Math.min(MAX_REST_MS, runtime.clock.now() - startedAt))
   }

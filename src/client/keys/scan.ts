@@ -14,7 +14,7 @@ export { keyString } from '../../wire/keys/transaction.ts'
 
 /**
  * A single key, all keys with a prefix, or the keys from `from` (inclusive) to `to` (exclusive). Either bound is
- * optional. Reads and watches also accept a prefix with bounds; deletes do not.
+ * optional. Reads and watches also accept a prefix with bounds, and a bound that is undefined; deletes do not.
  */
 export type Range =
   | { readonly key: Bytes }
@@ -48,6 +48,7 @@ export function keyRange(range: Range, limits: SizeLimits): KeyRange {
   if (typeof range !== 'object' || range === null)
     throw new InvalidArgumentError('a range must be { key }, { prefix } or { from, to }')
   const { key, prefix, from, to } = checkOptions(range, new Set<string>(RANGE_FIELDS)) as RangeFields
+  assertDefined(range, 'prefix')
   const hasBounds = from !== undefined || to !== undefined
   const forms = [key !== undefined, prefix !== undefined, hasBounds].filter(Boolean).length
   if (forms === 0)
@@ -71,18 +72,30 @@ export function keyRange(range: Range, limits: SizeLimits): KeyRange {
   return result
 }
 
-/**
- * In a read, a prefix and bounds are optional filters: without any, the range has all keys. A lone `key` is required.
- * Throws InvalidArgumentError.
- */
+/** A delete or a permission must not reach further because a variable is undefined. Throws InvalidArgumentError. */
+export function rangeToChange(range: Range): Range {
+  if (typeof range !== 'object' || range === null) return range
+  assertDefined(range, 'from')
+  assertDefined(range, 'to')
+  return range
+}
+
+function assertDefined(range: RangeFields, field: 'prefix' | 'from' | 'to'): void {
+  if (!(field in range) || range[field] !== undefined) return
+  const advice = field === 'prefix' ? "use { prefix: '' } for all keys" : 'omit it for an open end'
+  throw new InvalidArgumentError(`\`${field}\` is undefined; if that is intended, ${advice}`)
+}
+
+/** In a read, the bounds are optional filters, so that a first page needs no special case. Throws InvalidArgumentError. */
 export function rangeToRead(range: Range, limits: SizeLimits): Range {
   if (typeof range !== 'object' || range === null) return range
   const fields: RangeFields = range
+  assertDefined(fields, 'prefix')
   const { prefix, ...bounds } = fields
   if (prefix !== undefined && (bounds.from ?? bounds.to) !== undefined)
     return intersection(keyRange({ prefix }, limits), keyRange(bounds, limits))
   if (RANGE_FIELDS.some((name) => fields[name] !== undefined)) return range
-  return 'key' in range && Object.keys(range).length === 1 ? range : { ...range, prefix: '' }
+  return 'key' in range ? range : { ...range, prefix: '' }
 }
 
 /**
@@ -120,15 +133,20 @@ function boundBytes(bytes: Bytes, limits: SizeLimits): Uint8Array {
   return isEmpty ? NO_BYTES : lookupKey(bytes, limits)
 }
 
-/** Reads one page of a range at a revision (0 for the latest). */
-export type ReadPage = (query: RangeQuery, revision: number, isFirst: boolean) => Promise<ReadResult>
+/** Where a scan gets its entries. */
+export interface PageSource {
+  /** Reads one page of a range at a revision (0 for the latest). */
+  read(query: RangeQuery, revision: number, isFirst: boolean): Promise<ReadResult>
+  /** Throws once the call is aborted, or the client is closed. */
+  assertActive(): void
+}
 
 /**
  * The entries in a range, read page by page at a single revision. One page is prefetched while the caller processes
- * the current one. Leaving the loop ends the scan.
+ * the current one. Leaving the loop ends the scan. After an abort, it yields nothing more, and rejects.
  */
 export class PagedScan<Item> implements AsyncIterable<Item> {
-  readonly #read: ReadPage
+  readonly #source: PageSource
   readonly #query: RangeQuery
   readonly #limit: number
   readonly #convert: (entry: KeyEntry) => Item
@@ -142,7 +160,7 @@ export class PagedScan<Item> implements AsyncIterable<Item> {
    * @internal
    */
   constructor(
-    read: ReadPage,
+    source: PageSource,
     query: RangeQuery,
     limit: number,
     revision: number,
@@ -150,7 +168,7 @@ export class PagedScan<Item> implements AsyncIterable<Item> {
     sizer?: PageSizer,
   ) {
     this.#sizer = sizer
-    this.#read = read
+    this.#source = source
     this.#query = query
     this.#limit = limit
     this.#revision = revision
@@ -176,8 +194,12 @@ export class PagedScan<Item> implements AsyncIterable<Item> {
       page = query && this.#fetchPage(query, remaining)
       // The loop may end before it awaits this page.
       page?.catch(() => {})
-      for (const entry of entries) yield this.#convert(entry!)
+      for (const entry of entries) {
+        this.#source.assertActive()
+        yield this.#convert(entry!)
+      }
     }
+    this.#source.assertActive()
   }
 
   /** Reads all items into memory. */
@@ -186,7 +208,7 @@ export class PagedScan<Item> implements AsyncIterable<Item> {
   }
 
   #fetchPage(query: RangeQuery, remaining: number): Promise<ReadResult> {
-    return this.#read(
+    return this.#source.read(
       { ...query, limit: Math.min(query.limit, remaining) },
       this.#revision,
       query === this.#query,

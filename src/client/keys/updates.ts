@@ -12,6 +12,7 @@ import {
   readKeys,
   signalOf,
   type Value,
+  valueBytes,
 } from '../calls/arguments.ts'
 import type { CasResult, Entry } from '../calls/results.ts'
 import { Backoff } from '../calls/retry.ts'
@@ -78,13 +79,24 @@ interface UpdateClient {
 export interface UpdateCall {
   readonly method: 'update' | 'updateMany'
   readonly client: UpdateClient
-  readonly keys: readonly Bytes[]
-  /** The same keys with their namespace's prefix. */
+  readonly namespace: Namespace
+  /** Copies of the keys, with their namespace's prefix. */
   readonly storeKeys: readonly Uint8Array[]
-  readonly change: UpdateMany
+  /** For `update`, it returns the value itself. */
+  readonly change: (current: (Entry | undefined)[]) => unknown
+  readonly outer: Pick<CompositeCall, 'exempt'>
 }
 
 type Entries = readonly (Entry | undefined)[]
+
+/** What a call is going to write. */
+interface Draft {
+  readonly basis: Entries
+  /** As the function returned them. */
+  readonly values: NewValues
+  /** The function may reuse its buffers while the call waits for its turn. */
+  readonly copies: readonly (Uint8Array | null | undefined)[]
+}
 
 /**
  * A client's read-modify-write calls. Each runs its function immediately, so those that write nothing run side by side.
@@ -111,9 +123,8 @@ export class Updates {
     return new CompositeCall('update', key).run(async (outer) => {
       const storeKeys = [namespace.lookupKey(key)]
       checkFunction('the change', change)
-      const changeOne = outer.exempting(async ([current]: Entries) => [await change(current)])
       const { revision, values } = await this.run(
-        { method: 'update', client, keys: [key], storeKeys, change: changeOne },
+        { method: 'update', client, namespace, storeKeys, change: ([current]) => change(current), outer },
         options,
       )
       return values === undefined ? { revision } : { revision, value: values[0]! }
@@ -131,10 +142,7 @@ export class Updates {
     return new CompositeCall('updateMany', keys).run((outer) => {
       const storeKeys = readKeys(keys, namespace)
       checkFunction('the change', change)
-      return this.run(
-        { method: 'updateMany', client, keys: [...keys], storeKeys, change: outer.exempting(change) },
-        options,
-      )
+      return this.run({ method: 'updateMany', client, namespace, storeKeys, change, outer }, options)
     })
   }
 
@@ -154,13 +162,13 @@ export class Updates {
       (options.timeoutMs ? startedAt : Math.max(startedAt, place.progressAt)) + timeoutMs - clock.now()
     const callOptions = (): CallOptions => ({ ...options, timeoutMs: Math.max(1, remainingMs()) })
     const writeOptions = (): CallOptions => (options.timeoutMs ? callOptions() : paced(callOptions()))
-    let draft: { readonly basis: Entries; readonly values: NewValues } | undefined
+    let draft: Draft | undefined
     try {
       for (let isFirst = true; ; isFirst = false) {
         // What is read before the turn has come may be outdated by the calls ahead.
         let mayWrite = place.hasTurn
         const current = await (mayWrite
-          ? call.client.read(call.keys, callOptions())
+          ? call.client.read(keysOf(call), callOptions())
           : readEarly(call, callOptions()))
         if (current === undefined) {
           await place.wait(remainingMs, signal)
@@ -169,13 +177,13 @@ export class Updates {
         const { revision, entries } = current
         if (draft === undefined || !isUnchanged(draft.basis, entries)) {
           const timer = clock.after(isFirst ? MAX_FIRST_CHANGE_MS : MAX_CHANGE_MS, () => place.leave())
-          const computed = newValues(call, entries).finally(() => timer.cancel())
+          const computed = draftOf(call, entries).finally(() => timer.cancel())
           const writes = await computed.then(Boolean, () => false)
           // The function may have expected what a call just ahead was about to write.
           const mayWait = isFirst && !mayWrite && remainingMs() > 2 * MAX_SETTLE_MS
           if (!writes && mayWait && (await place.isOutdated(startedAt, MAX_SETTLE_MS))) continue
-          const values = await computed
-          if (values === undefined) {
+          draft = await computed
+          if (draft === undefined) {
             if (!isFirst && mayWrite) place.finish('unneeded')
             return { revision }
           }
@@ -183,13 +191,12 @@ export class Updates {
             place = new Place(this.#lines, call.storeKeys, clock)
             mayWrite &&= place.hasTurn
           }
-          draft = { basis: entries, values }
         }
         if (!mayWrite) {
           await place.wait(remainingMs, signal)
           continue
         }
-        const written = await write(call, entries, draft.values, { leaseId, ttlMs }, writeOptions)
+        const written = await write(call, entries, draft.copies, { leaseId, ttlMs }, writeOptions)
         if (written !== undefined) {
           place.finish('written')
           return { revision: written, values: draft.values }
@@ -210,11 +217,14 @@ export class Updates {
 
 /** Reads ahead of the call's turn. Resolves to undefined if the cluster does not respond promptly. */
 async function readEarly(
-  { client, keys }: UpdateCall,
+  call: UpdateCall,
   { timeoutMs = Infinity, ...options }: CallOptions,
 ): Promise<{ revision: number; entries: Entries } | undefined> {
   try {
-    return await client.read(keys, { ...options, timeoutMs: Math.min(timeoutMs, MAX_EARLY_READ_MS) })
+    return await call.client.read(keysOf(call), {
+      ...options,
+      timeoutMs: Math.min(timeoutMs, MAX_EARLY_READ_MS),
+    })
   } catch (error) {
     if (error instanceof TimeoutError || error instanceof UnavailableError) return undefined
     throw error
@@ -222,11 +232,32 @@ async function readEarly(
 }
 
 /** Runs the caller's function. Resolves to undefined if there is nothing to write. */
-async function newValues({ change }: UpdateCall, entries: Entries): Promise<NewValues | undefined> {
-  const values = await change([...entries])
+async function draftOf(
+  { method, change, namespace, outer }: UpdateCall,
+  entries: Entries,
+): Promise<Draft | undefined> {
+  let result: unknown
+  try {
+    result = change([...entries])
+    // Awaiting a plain result would let the function of another call run before it is copied.
+    if (typeof (result as PromiseLike<unknown> | undefined)?.then === 'function') result = await result
+  } catch (error) {
+    throw outer.exempt(error)
+  }
+  const values = (method === 'update' ? [result] : result) as NewValues | undefined
   if (values !== undefined && (!Array.isArray(values) || values.length !== entries.length))
     throw new InvalidArgumentError('the function must return an array with one item per key')
-  return values?.some((value) => value !== undefined) ? values : undefined
+  if (!values?.some((value) => value !== undefined)) return undefined
+  const copies = values.map((value: NewValues[number]) =>
+    value === undefined || (value === null && method === 'updateMany')
+      ? value
+      : valueBytes(value!, namespace.limits),
+  )
+  return { basis: entries, values, copies }
+}
+
+function keysOf({ namespace, storeKeys }: UpdateCall): Uint8Array[] {
+  return storeKeys.map((key) => key.subarray(namespace.prefix.length))
 }
 
 function isUnchanged(before: Entries, after: Entries): boolean {
@@ -250,19 +281,21 @@ async function write(
     const hasLease = keepsLeases && entries.some((entry) => entry?.lease !== undefined)
     if (!hasLease || !(error instanceof InvalidArgumentError)) throw error
     // A lease may have ended in the meantime, deleting its key.
-    if (isUnchanged(entries, (await call.client.read(call.keys, callOptions())).entries)) throw error
+    if (isUnchanged(entries, (await call.client.read(keysOf(call), callOptions())).entries)) throw error
     return undefined
   }
 }
 
 /** Writes the values, unless one of the keys has changed since it was read. */
 function commit(
-  { client, keys, method }: UpdateCall,
+  call: UpdateCall,
   entries: Entries,
   values: NewValues,
   leases: readonly Pick<LeaseOptions, 'leaseId' | 'ttlMs'>[],
   options: CallOptions,
 ): Promise<{ succeeded: boolean; revision: number }> {
+  const { client, method } = call
+  const keys = keysOf(call)
   if (method === 'update') {
     const condition = entries[0] ? { modRevision: entries[0].modRevision } : { absent: true as const }
     return client.cas(keys[0]!, condition, values[0]!, { ...options, ...leases[0] })

@@ -1,8 +1,15 @@
 import { InvalidArgumentError } from '../../common/errors.ts'
-import { type LeasePage, leasePages, type LeaseQuery, type LeaseStatus } from '../../wire/keys/leases.ts'
+import {
+  type LeasePage,
+  leasePages,
+  type LeaseQuery,
+  type LeaseStatus,
+  leaseWithKeys,
+} from '../../wire/keys/leases.ts'
 import { MAX_REQUEST_ITEMS } from '../../wire/keys/reads.ts'
 import { CALL_OPTIONS, type CallOptions, checkOptions, checkTimeout, leaseOf } from '../calls/arguments.ts'
 import { promiseOf } from '../calls/promise.ts'
+import { ownKey } from '../calls/results.ts'
 import type { Requests } from '../calls/requests.ts'
 
 /** Information about any client's lease, as seen by the leader. */
@@ -37,20 +44,9 @@ export function findLeases(
   defaultTimeoutMs: number,
 ): Promise<LeaseInfo[]> {
   return promiseOf('leases', undefined, (resolve, reject) => {
-    const checked = checkOptions(options, LEASES_OPTIONS) ?? {}
+    const checked = { ...checkOptions(options, LEASES_OPTIONS) }
     const query = queryOf(checked)
     const timeoutMs = checkTimeout(checked.timeoutMs ?? defaultTimeoutMs)
-    // The nodes would interpret an empty list as "all leases".
-    if (checked.ids?.length === 0) return resolve([])
-    const infoOf = ({ id, ttlMs, leftMs, keys }: LeaseStatus, index: number): LeaseInfo => ({
-      id: `${query.leases[index] ?? id}`,
-      ttlMs,
-      leftMs,
-      ...(query.keys && { keys: keys.map((key) => new Uint8Array(key)) }),
-    })
-    const complete = (statuses: readonly LeaseStatus[]): void =>
-      resolve(statuses.map(infoOf).filter(({ ttlMs }) => ttlMs > 0))
-    if (checked.ids !== undefined) return requests.queryLeases(query, timeoutMs, complete, reject, checked)
     const request = (page: LeaseQuery): Promise<LeasePage> =>
       new Promise((resolvePage, rejectPage) =>
         requests.queryLeases(
@@ -61,18 +57,29 @@ export function findLeases(
           checked,
         ),
       )
-    const withKeys = inFittingParts(async (leases) => (await request({ ...query, leases })).leases!)
+    const lookUp = query.keys
+      ? inFittingParts(async (leases) =>
+          leases.length === 1
+            ? [await leaseWithKeys(request, { ...query, leases })]
+            : (await request({ ...query, leases })).leases!,
+        )
+      : async (leases: readonly bigint[]) => (await request({ ...query, leases })).leases!
+    const infosOf = (ids: readonly bigint[], found: readonly LeaseStatus[]): LeaseInfo[] =>
+      found.flatMap(({ ttlMs, leftMs, keys }, i) =>
+        ttlMs === 0 ? [] : { id: `${ids[i]}`, ttlMs, leftMs, ...(query.keys && { keys: keys.map(ownKey) }) },
+      )
     const list = async (): Promise<LeaseInfo[]> => {
       const all: LeaseInfo[] = []
       for await (const page of leasePages(request)) {
         const ids = page.map(({ id = 0n }) => id)
-        const found = query.keys ? await withKeys(ids) : page
-        for (const [i, lease] of found.entries())
-          if (lease.ttlMs > 0) all.push({ ...infoOf(lease, 0), id: `${ids[i]}` })
+        all.push(...infosOf(ids, query.keys ? await lookUp(ids) : page))
       }
       return all
     }
-    list().then(resolve, reject)
+    if (checked.ids === undefined) list().then(resolve, reject)
+    // The nodes would interpret an empty list as "all leases".
+    else if (query.leases.length === 0) resolve([])
+    else lookUp(query.leases).then((found) => resolve(infosOf(query.leases, found)), reject)
   })
 }
 

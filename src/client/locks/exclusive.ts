@@ -4,6 +4,7 @@ import { anyOf } from '../calls/abort-signals.ts'
 import type { Leadership, Lock, Turn } from './locks.ts'
 import { keyGoneError } from './queue.ts'
 import { abortedBy } from '../calls/retry.ts'
+import type { HoldLimit } from './hold-limit.ts'
 import type { StoreDeps } from './join.ts'
 
 export interface LeadOptions {
@@ -65,12 +66,18 @@ export class RunningTasks {
  */
 export async function runLocked<Result>(
   deps: StoreDeps,
-  name: string,
   lock: Lock,
+  limit: HoldLimit,
   task: (lock: Lock) => Result,
 ): Promise<Awaited<Result>> {
-  const result = await task(lock)
-  const label = `lock ${JSON.stringify(name)}`
+  const { label } = limit
+  let result: Awaited<Result>
+  try {
+    result = await limit.run(() => task(lock))
+  } catch (error) {
+    throw limit.explain(error)
+  }
+  if (limit.exceeded !== undefined) throw limit.explain(limit.exceeded, result)
   if (!lock.hasFinished && lock.loss === undefined)
     throw unfinishedError(`the task of ${label}`, [lock], result)
   if (lock.wasReleased) return result

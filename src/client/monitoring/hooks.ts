@@ -1,3 +1,4 @@
+import { AsyncResource } from 'node:async_hooks'
 import type { Clock } from '../../common/clock.ts'
 import {
   type BalsaError,
@@ -32,7 +33,7 @@ export interface EndedCall extends StartedCall {
 export interface CallHooks {
   /** Runs in the caller's async context. If it returns a trace context, that is sent with each attempt. */
   onStart?(call: StartedCall): TraceContext | undefined | void
-  /** Runs before the caller resumes. */
+  /** Runs in the same context, before the caller resumes. */
   onEnd?(call: EndedCall): unknown
 }
 
@@ -58,6 +59,7 @@ export class Observation {
   readonly #clock: Clock
   readonly #call: StartedCall
   readonly #startedAt: number
+  readonly #context = new AsyncResource('balsa.call')
   #attempts = 0
   #endpoint: string | undefined
 
@@ -98,9 +100,10 @@ export class Observation {
     }
     // Deferred: a hook may use or close the client, which must not happen while a frame of responses is being
     // processed.
-    queueMicrotask(() => {
+    const notify = (): void => {
       for (const hook of this.#hooks)
         this.#reporter.guard('the onEnd hook', () => hook.onEnd?.(Object.assign(this.#call, result)))
-    })
+    }
+    queueMicrotask(() => this.#context.runInAsyncScope(notify))
   }
 }

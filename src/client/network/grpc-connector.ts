@@ -10,6 +10,7 @@ import {
   statusMethod,
   transferMethod,
 } from '../../wire/services.ts'
+import { detached } from './detached.ts'
 import type { Connector } from './runtime.ts'
 import { unaryCall } from './unary-call.ts'
 import { WatchStreams } from './watch-streams.ts'
@@ -39,8 +40,9 @@ export function grpcConnector(
   const demote = (endpoint: string): void => hosts.demote(splitAddress(endpoint).host)
   return {
     demote,
-    connect: (endpoint, listener) => new DialedStream(endpoint, exchangeMethod.path, options, listener),
-    watch: (...args) => watches.open(...args),
+    connect: (endpoint, listener) =>
+      detached(() => new DialedStream(endpoint, exchangeMethod.path, options, listener)),
+    watch: (...args) => detached(() => watches.open(...args)),
     async status(endpoint, timeoutMs, signal, surveyMs) {
       const request = { activityMs: 0, surveyMs }
       const response = await unaryCall(endpoint, statusMethod, request, timeoutMs, { ...dial, signal })

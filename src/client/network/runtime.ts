@@ -98,11 +98,15 @@ export interface Runtime {
   readonly renewal?: TokenRenewal | undefined
 }
 
-/** A random lease id in [2⁶¹, 2⁶²), like those that nodes choose for etcd's clients. Tokens use higher ones. */
+/**
+ * A random lease id in [2⁶¹, 2⁶²), like those that nodes choose for etcd's clients. Tokens use higher ones. Copies of a
+ * virtual machine draw the same random numbers, but not in the same nanosecond.
+ */
 export function newLeaseId(runtime: Runtime): bigint {
   const below = (limit: number): bigint =>
     BigInt(runtime.randomInt?.(limit) ?? Math.floor(runtime.random() * limit))
-  return (1n << 61n) | (below(2 ** 30) << 31n) | below(2 ** 31)
+  const nanoseconds = BigInt.asUintN(61, BigInt(Math.floor(runtime.clock.now() * 1e6)))
+  return (1n << 61n) | (((below(2 ** 30) << 31n) | below(2 ** 31)) ^ nanoseconds)
 }
 
 /** Sleeps. Like a pending call, this keeps the process alive. */

@@ -1,10 +1,11 @@
 import { randomInt } from 'node:crypto'
 import { hostname } from 'node:os'
 import { clearInterval, setInterval } from 'node:timers'
-import { systemClock } from '../../common/clock.ts'
+import { type Clock, systemClock } from '../../common/clock.ts'
 import type { DialOptions } from '../../rpc/dialed-connection.ts'
 import type { ClientStack } from '../../rpc/stack.ts'
 import type { DialTls } from '../../rpc/tls/dialer.ts'
+import { detached } from './detached.ts'
 import { grpcConnector } from './grpc-connector.ts'
 import type { Runtime } from './runtime.ts'
 
@@ -16,12 +17,26 @@ export function systemRuntime(tls?: DialTls, headers?: DialOptions['headers'], s
   return {
     connector: grpcConnector(tls, headers, undefined, stack),
     anonymous: grpcConnector(tls, undefined, undefined, stack),
-    clock: systemClock(),
+    clock: detachedClock(systemClock()),
     random: Math.random,
     randomInt,
     process: () => ({ host: hostNameIfAllowed(), pid: process.pid }),
     keepAlive: new KeepAlive(),
   }
+}
+
+function detachedClock(clock: Clock): Clock {
+  const after = clock.after.bind(clock)
+  const soon = clock.soon.bind(clock)
+  return {
+    ...clock,
+    after: (milliseconds, run) => detached(after, milliseconds, run),
+    soon: (run) => detached(soon, run),
+  }
+}
+
+function startIdleTimer(): NodeJS.Timeout {
+  return setInterval(() => {}, MAX_INTERVAL_MS)
 }
 
 /**
@@ -34,7 +49,7 @@ class KeepAlive {
 
   /** Each `begin` needs a matching `end`. */
   begin(): void {
-    if (this.#count++ === 0) this.#timer = setInterval(() => {}, MAX_INTERVAL_MS)
+    if (this.#count++ === 0) this.#timer = detached(startIdleTimer)
   }
 
   end(): void {

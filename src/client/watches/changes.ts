@@ -1,26 +1,34 @@
 import type { Clock, Timer } from '../../common/clock.ts'
-import { AbortedError, CompactedError, InvalidArgumentError, TimeoutError } from '../../common/errors.ts'
+import { CompactedError, InvalidArgumentError, TimeoutError } from '../../common/errors.ts'
 import { type KeyRange, WHOLE_RANGE } from '../../wire/keys/range.ts'
 import type { ReadResult } from '../../wire/keys/reads.ts'
-import { type CallOptions, checkCount, checkOptions, checkTimeout, signalOf } from '../calls/arguments.ts'
+import {
+  type CallOptions,
+  checkCount,
+  checkOptions,
+  checkTimeout,
+  type Instant,
+  signalOf,
+} from '../calls/arguments.ts'
 import { CompositeCall } from '../calls/composite-call.ts'
 import type { ClientDeps } from '../deps.ts'
+import { type Listing, listingOf } from '../calls/listing.ts'
 import { resultOf } from '../calls/promise.ts'
 import type { Requests } from '../calls/requests.ts'
-import type { WatchedChange } from '../calls/results.ts'
+import type { Change } from '../calls/results.ts'
 import { keyRange, type Range, rangeToRead } from '../keys/scan.ts'
 import { paced } from '../calls/pacing.ts'
-import { checkDate, queryTimes, TimesCall } from '../keys/times.ts'
+import { checkInstant, queryTimes, TimesCall } from '../keys/times.ts'
 import { MIN_SILENCE_MS, type Watch } from './watch.ts'
 
 /** Either `since` or `fromRevision` is required. */
 export interface ChangesOptions extends CallOptions {
   /** Start with the first change that may have been made at or after this time. */
-  readonly since?: Date | undefined
+  readonly since?: Instant | undefined
   /** The first revision to include. */
   readonly fromRevision?: number | undefined
-  /** End with the store's revision at this time. */
-  readonly until?: Date | undefined
+  /** End with the last change that was certainly made before this time. */
+  readonly until?: Instant | undefined
   /** The last revision to include. Default: the latest when the loop starts. */
   readonly toRevision?: number | undefined
 }
@@ -53,21 +61,17 @@ interface Query {
 }
 
 /** @internal See `BalsaClient.changes`. */
-export function changesOf(
-  deps: ClientDeps,
-  range: Range,
-  options: ChangesOptions,
-): AsyncIterable<WatchedChange> {
+export function changesOf(deps: ClientDeps, range: Range, options: ChangesOptions): Listing<Change> {
   const query = resultOf('changes', () => checkQuery(deps, range, options))
-  return { [Symbol.asyncIterator]: () => new CompositeCall('changes').iterate(readChanges(deps, query)) }
+  return listingOf(() => new CompositeCall('changes').iterate(readChanges(deps, query)))
 }
 
 function checkQuery(deps: ClientDeps, range: Range, options: ChangesOptions): Query {
   const { since, until, fromRevision, toRevision, timeoutMs } = checkOptions(options, OPTIONS) ?? {}
   const query: Query = {
     range: keyRange(rangeToRead(range, deps.namespace.limits), deps.namespace.limits),
-    sinceMs: since === undefined ? undefined : checkDate('since', since),
-    untilMs: until === undefined ? undefined : checkDate('until', until),
+    sinceMs: since === undefined ? undefined : checkInstant('since', since),
+    untilMs: until === undefined ? undefined : checkInstant('until', until),
     fromRevision: fromRevision === undefined ? undefined : checkCount('fromRevision', fromRevision),
     toRevision: toRevision === undefined ? undefined : checkCount('toRevision', toRevision),
     timeoutMs: timeoutMs === undefined || timeoutMs === null ? undefined : checkTimeout(timeoutMs),
@@ -78,33 +82,31 @@ function checkQuery(deps: ClientDeps, range: Range, options: ChangesOptions): Qu
     throw new InvalidArgumentError('specify either since or fromRevision')
   if (until !== undefined && toRevision !== undefined)
     throw new InvalidArgumentError('until and toRevision cannot be combined')
-  if (since && until && since > until)
+  const { sinceMs = -Infinity, untilMs = Infinity } = query
+  if (sinceMs > untilMs)
     throw new InvalidArgumentError(
-      `the start, ${since.toISOString()}, is after the end, ${until.toISOString()}`,
+      `the start, ${new Date(sinceMs).toISOString()}, is after the end, ${new Date(untilMs).toISOString()}`,
     )
   if (fromRevision && toRevision && fromRevision > toRevision)
     throw new InvalidArgumentError(`the first revision, ${fromRevision}, is after the last, ${toRevision}`)
   return query
 }
 
-async function* readChanges(deps: ClientDeps, query: Query): AsyncGenerator<WatchedChange> {
+async function* readChanges(deps: ClientDeps, query: Query): AsyncGenerator<Change> {
   const { range, signal, timeoutMs = deps.timeoutMs } = query
   const { first, last } = await revisionsOf(deps, query)
   if (first > last) return
   const options = { fromRevision: first, previous: true, times: true, timeoutMs: MIN_SILENCE_MS, signal }
   const watch = deps.watches.open(deps.namespace, range, options)
-  const assertNotAborted = (): void => {
-    if (signal?.aborted) throw new AbortedError('aborted', { cause: signal.reason })
-  }
   // The watch needs time to give up on a silent node before the others can be blamed.
   for await (const changes of upTo(watch, last, deps.runtime.clock, MIN_SILENCE_MS + timeoutMs)) {
     for (const change of changes) {
-      assertNotAborted()
+      deps.requests.assertActive(signal)
       yield change
     }
   }
   // An abort ends a watch without an error, which would pass for the end of the changes.
-  assertNotAborted()
+  deps.requests.assertActive(signal)
 }
 
 /** Ends a watch at a revision, or fails it after `silenceMs` of waiting for a response. */
@@ -113,19 +115,19 @@ async function* upTo(
   last: number,
   clock: Clock,
   silenceMs: number,
-): AsyncGenerator<readonly WatchedChange[]> {
+): AsyncGenerator<readonly Change[]> {
   /** Undefined while the caller is busy, because the watch may then be paused. */
   let timer: Timer | undefined
   const setWaiting = (isWaiting: boolean): void => {
     timer?.cancel()
     timer = isWaiting
       ? clock.after(silenceMs, () =>
-          watch.close(new TimeoutError(`no node has responded for ${silenceMs} ms`)),
+          watch.finish(new TimeoutError(`no node has responded for ${silenceMs} ms`)),
         )
       : undefined
   }
   watch.progressed = (revision) => {
-    if (revision >= last) watch.close()
+    if (revision >= last) watch.finish()
     else if (timer !== undefined) setWaiting(true)
   }
   try {
@@ -159,9 +161,9 @@ async function revisionsOf(
     const message = `revision ${toRevision ?? fromRevision} is in the future: the current revision is ${current}`
     throw new InvalidArgumentError(message, { reason: 'FUTURE_REVISION' })
   }
-  const find = async (atMs: number, side: 'revision' | 'revisionBefore'): Promise<number> => {
+  const lastBefore = async (atMs: number): Promise<number> => {
     try {
-      return (await call.pointAt(atMs, side))[side]
+      return (await call.pointAt(atMs)).revisionBefore
     } catch (error) {
       if (error instanceof CompactedError && (await isHistoryComplete(requests, call, current)))
         return EMPTY_REVISION
@@ -169,9 +171,8 @@ async function revisionsOf(
     }
   }
   return {
-    first: Math.max(EMPTY_REVISION + 1, fromRevision ?? (await find(sinceMs!, 'revisionBefore')) + 1),
-    last:
-      untilMs === undefined ? (toRevision ?? current) : Math.min(current, await find(untilMs, 'revision')),
+    first: Math.max(EMPTY_REVISION + 1, fromRevision ?? (await lastBefore(sinceMs!)) + 1),
+    last: untilMs === undefined ? (toRevision ?? current) : Math.min(current, await lastBefore(untilMs)),
   }
 }
 

@@ -8,19 +8,23 @@ import {
   InvalidArgumentError,
   RestoredError,
 } from '../../common/errors.ts'
+import { SortedSet } from '../../common/sorted-set.ts'
 import { type CallOptions, checkOptions, checkRevision, MAX_TIMEOUT_MS } from '../calls/arguments.ts'
 import { CompositeCall } from '../calls/composite-call.ts'
 import { withDeadline } from '../calls/deadline.ts'
 import type { Reporter } from '../monitoring/reporter.ts'
+import { detached } from '../network/detached.ts'
 import { RevisionWaiters, type WaitTarget } from './revision-waiters.ts'
 import { retryRead } from '../calls/retry.ts'
-import { type Change, type Entry, withKeyText } from '../calls/results.ts'
+import { type Change, deletionOf, type Entry, putOf } from '../calls/results.ts'
 import type { PagedScan } from '../keys/scan.ts'
 import { MIN_SILENCE_MS, type Watch } from './watch.ts'
 
 export interface MirrorEvents {
   /** A change has been applied to the map, along with all other changes in its revision. */
   change: [change: Change]
+  /** Follows the `change` events of all whole revisions that have arrived together. Use it to reload once per burst. */
+  batch: [changes: readonly Change[]]
   /** `connected` has become true. */
   connect: []
   /** `connected` has become false. The map keeps its contents. */
@@ -52,6 +56,7 @@ export interface MirrorDeps {
   readonly reporter: Reporter
   /** The client's timeout. */
   readonly timeoutMs: number
+  readonly isClientClosed: () => boolean
 }
 
 interface Snapshot {
@@ -62,14 +67,15 @@ interface Snapshot {
 const WAIT_OPTIONS = new Set<string>(['timeoutMs', 'signal', 'failFast'] satisfies (keyof CallOptions)[])
 
 /**
- * A live in-memory copy of a range: a map from keys, as strings, to entries. It is always a consistent snapshot at
- * `revision`. To see your own write in it, call `waitForRevision`.
+ * A live in-memory copy of a range: a map from keys, as strings, to entries, in key order. It is always a consistent
+ * snapshot at `revision`. To see your own write in it, call `waitForRevision`.
  */
 export class Mirror extends EventEmitter<MirrorEvents> implements Entries {
   readonly #source: MirrorSource
   readonly #deps: MirrorDeps
   readonly #waiters: RevisionWaiters
   #entries = new Map<string, Entry>()
+  readonly #keys = new SortedSet<string>(isAtMost)
   /** The revision of the last scan, change or probe. The watch counts a change only once the listeners have returned. */
   #appliedRevision = 0
   #watch: Watch | undefined
@@ -105,8 +111,9 @@ export class Mirror extends EventEmitter<MirrorEvents> implements Entries {
     const scan = (): Promise<Snapshot> => mirror.#scan(signal)
     const { revision, entries } = await (wait ? retryRead(scan) : scan())
     mirror.#entries = entries
+    for (const key of entries.keys()) mirror.#keys.add(key)
     mirror.#appliedRevision = revision
-    void mirror.#follow()
+    void detached(() => mirror.#follow())
     return mirror
   }
 
@@ -165,23 +172,23 @@ export class Mirror extends EventEmitter<MirrorEvents> implements Entries {
   }
 
   forEach(callback: (entry: Entry, key: string, map: ReadonlyMap<string, Entry>) => void): void {
-    for (const [key, entry] of this.#entries) callback(entry, key, this)
+    for (const [key, entry] of this) callback(entry, key, this)
   }
 
   entries(): ReturnType<Entries['entries']> {
-    return this.#entries.entries()
+    return this.keys().map((key) => [key, this.#entries.get(key)!])
   }
 
   keys(): ReturnType<Entries['keys']> {
-    return this.#entries.keys()
+    return this.#keys.after('')
   }
 
   values(): ReturnType<Entries['values']> {
-    return this.#entries.values()
+    return this.keys().map((key) => this.#entries.get(key)!)
   }
 
   [Symbol.iterator](): ReturnType<Entries['entries']> {
-    return this.#entries.entries()
+    return this.entries()
   }
 
   // ---- updates ----
@@ -200,17 +207,20 @@ export class Mirror extends EventEmitter<MirrorEvents> implements Entries {
       this.#watch.connectionChanged = () => this.#connectionChanged()
       this.#watch.progressed = () => this.#waiters.update()
       try {
+        const batch: (readonly Change[])[] = []
         for await (const changes of this.#watch.byRevision()) {
-          this.#appliedRevision = changes[0]!.revision
-          this.#apply(changes)
+          this.#apply(changes[0]!.revision, changes)
+          batch.push(changes)
+          if (!this.#watch.hasBacklog) this.#emitBatch(batch.splice(0).flat())
         }
       } catch (error) {
         try {
           // Reload if changes were compacted during a long disconnect, or if the cluster was restored.
           if (!(error instanceof CompactedError || error instanceof RestoredError)) throw error
           const { revision, entries } = await retryRead(() => this.#scan())
-          this.#appliedRevision = revision
-          this.#apply(this.#diff(entries))
+          const changes = this.#diff(revision, entries)
+          this.#apply(revision, changes)
+          this.#emitBatch(changes)
         } catch (failure) {
           if (!(failure instanceof BalsaError)) {
             this.#waiters.fail(new AbortedError('a listener has stopped the mirror', { cause: failure }))
@@ -234,27 +244,38 @@ export class Mirror extends EventEmitter<MirrorEvents> implements Entries {
     queueMicrotask(() => this.#deps.reporter.emit(this, connected ? 'connect' : 'disconnect'))
   }
 
+  get #isActive(): boolean {
+    return !this.#isClosed && !this.#deps.isClientClosed()
+  }
+
   /** Applies all the changes first, then emits them. */
-  #apply(changes: readonly Change[]): void {
-    for (const { key, entry } of changes) {
-      if (entry === undefined) this.#entries.delete(keyText(key))
-      else this.#entries.set(keyText(key), entry)
-    }
+  #apply(revision: number, changes: readonly Change[]): void {
+    if (!this.#isActive) return
+    // An invalid key must not leave half a revision behind.
+    const names = changes.map(({ key }) => keyText(key))
+    this.#appliedRevision = revision
+    for (const [i, name] of names.entries()) this.#set(name, changes[i]!.entry)
     this.#waiters.update()
-    for (const change of changes) this.emit('change', change)
+    for (const change of changes) if (this.#isActive) this.emit('change', change)
+  }
+
+  #set(key: string, entry: Entry | undefined): void {
+    if (entry !== undefined) {
+      if (!this.#entries.has(key)) this.#keys.add(key)
+      this.#entries.set(key, entry)
+    } else if (this.#entries.delete(key)) this.#keys.delete(key)
+  }
+
+  #emitBatch(changes: readonly Change[]): void {
+    if (this.#isActive && changes.length > 0) this.emit('batch', changes)
   }
 
   /** Returns the changes that turn the current map into these entries. */
-  #diff(latest: ReadonlyMap<string, Entry>): Change[] {
-    const revision = this.#appliedRevision
+  #diff(revision: number, latest: ReadonlyMap<string, Entry>): Change[] {
     const changes: Change[] = []
-    for (const [name, { key }] of this.#entries)
-      if (!latest.has(name)) changes.push(withKeyText({ type: 'delete', key, revision }))
-    for (const [name, entry] of latest) {
-      const { key, modRevision } = entry
-      if (this.#entries.get(name)?.modRevision !== modRevision)
-        changes.push(withKeyText({ type: 'put', key, revision: modRevision, entry }))
-    }
+    for (const [name, { key }] of this) if (!latest.has(name)) changes.push(deletionOf(key, revision))
+    for (const [name, entry] of latest)
+      if (this.#entries.get(name)?.modRevision !== entry.modRevision) changes.push(putOf(entry))
     return changes
   }
 }
@@ -279,6 +300,13 @@ export async function waitForRevision(
       'waitForRevision: the first argument must be the result of `await client.mirror()`',
     )
   await mirror.waitFor(revision, options)
+}
+
+/** Compares by code points, which is the order of the keys' bytes. The operators compare UTF-16 code units. */
+function isAtMost(key: string, other: string): boolean {
+  let at = 0
+  while (at < key.length && key.charCodeAt(at) === other.charCodeAt(at)) at++
+  return (key.codePointAt(at) ?? -1) <= (other.codePointAt(at) ?? -1)
 }
 
 /**

@@ -18,7 +18,12 @@ describe('a waiting call of the Locks service', () => {
       const request = { name: 'lock', lease: await grpc.grant() }
       const locking = grpc.call('Lock', request)
       await queued(client, 'lock', 2)
-      const starting = grpc.call('StartJob', { id: 'job', lock: 'lock', lease: await grpc.grant() })
+      const starting = grpc.call('StartJob', {
+        id: 'job',
+        lock: 'lock',
+        rememberMs: 86_400_000,
+        lease: await grpc.grant(),
+      })
       const tokens = await queued(client, 'lock', 3)
       await nodes[0]![end]()
       await holder.release()

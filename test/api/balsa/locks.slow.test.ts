@@ -4,6 +4,7 @@ import { invalidCall, LockStore } from '../../../src/api/balsa/locks/store.ts'
 import { EtcdStore } from '../../../src/api/etcd/store.ts'
 import { BalsaClient } from '../../../src/client/client.ts'
 import { setLimit } from '../../../src/client/admin/operator-call.ts'
+import { jobHandle } from '../../../src/wire/unary/locks.ts'
 import type { JobInfo } from '../../../src/coordination/job-record.ts'
 import { withTidyValue } from '../../../src/coordination/lock-holders.ts'
 import type { LockStatus } from '../../../src/wire/admin/locks.ts'
@@ -13,6 +14,7 @@ import { PlainClient } from '../../requests/support/plain-client.ts'
 import { allFeatures, type LiveNode, startLiveNode } from '../../support/live-cluster.ts'
 import { until } from '../../support/until.ts'
 import { LocksClient, queued, type Reply, tokensIn } from '../support/locks-client.ts'
+import { DAY_MS } from '../../../src/common/units.ts'
 
 const [RUN, DONE, BUSY] = ['RUN', 'DONE', 'BUSY'].map((name) => `JOB_DECISION_${name}`)
 const INVALID = { error: 'INVALID_REQUEST' }
@@ -39,7 +41,7 @@ async function lock(name: string, more: object = {}): Promise<Reply> {
 }
 
 async function start(id: string, more: object = {}): Promise<Reply> {
-  return grpc.call('StartJob', { id, lease: await grpc.grant(), ...more })
+  return grpc.call('StartJob', { id, lease: await grpc.grant(), rememberMs: DAY_MS, ...more })
 }
 
 function finish({ handle }: Reply, failure?: string): Promise<Reply> {
@@ -157,7 +159,7 @@ describe('Locks.Lock', () => {
 
 describe('Locks.StartJob and FinishJob', () => {
   it('share attempts and the record with the library, and respond alike when repeated', async () => {
-    await assert.rejects(client.runOnce('shared', () => assert.fail('first')))
+    await assert.rejects(client.runOnce('shared', () => assert.fail('first'), { rememberMs: DAY_MS }))
     const lease = await grpc.grant()
     const second = await start('shared', { lease })
     assert.deepEqual([second.decision, second.attempt], [RUN, 2])
@@ -168,7 +170,10 @@ describe('Locks.StartJob and FinishJob', () => {
     assert.deepEqual(await finish(second, 'second'), { held: true })
     const third = await start('shared', { lease })
     assert.deepEqual(await finish(second, 'second'), { held: true })
-    const waiting = [client.runOnce('shared', () => assert.fail('it is done')), start('shared')] as const
+    const waiting = [
+      client.runOnce('shared', () => assert.fail('it is done'), { rememberMs: DAY_MS }),
+      start('shared'),
+    ] as const
     await queued(client, 'shared', 3)
     for (let i = 0; i < 2; i++) assert.deepEqual(await finish(third), { held: true })
     const [{ ran }, { decision, token }] = await Promise.all(waiting)
@@ -182,7 +187,7 @@ describe('Locks.StartJob and FinishJob', () => {
   })
 
   it('hold a named lock, which a finished job does not wait for', async () => {
-    await client.runOnce('sunday', () => {})
+    await client.runOnce('sunday', () => {}, { rememberMs: DAY_MS })
     const named = { lock: 'nightly', lease: await grpc.grant() }
     const monday = await start('monday', named)
     assert.equal((await start('sunday', { lock: 'nightly' })).decision, DONE)
@@ -190,7 +195,7 @@ describe('Locks.StartJob and FinishJob', () => {
     assert.deepEqual(await start('tuesday', named), INVALID)
     assert.deepEqual(await tokensIn(client, 'tuesday'), [])
     assert.deepEqual(await tokensIn(client, 'nightly'), [monday.token])
-    const next = client.runOnce('tuesday', () => {}, { lock: 'nightly' })
+    const next = client.runOnce('tuesday', () => {}, { rememberMs: DAY_MS, lock: 'nightly' })
     await queued(client, 'nightly', 2)
     assert.deepEqual(await finish(monday), { held: true })
     assert.equal((await next).ran, true)
@@ -209,7 +214,7 @@ describe('Locks.StartJob and FinishJob', () => {
   })
 
   it('remember a job forever, or for a time after its end', async () => {
-    await finish(await start('forever', { rememberForever: true }))
+    await finish(await start('forever', { rememberMs: 0, rememberForever: true }))
     assert.equal((await listed('forever')).lease, undefined)
     const brief = await start('brief', { rememberMs: 1 })
     await until('the details to expire', async () => (await client.get('brief.balsa-job')) === undefined)
@@ -254,6 +259,20 @@ describe('Locks.StartJob and FinishJob', () => {
     assert.deepEqual([run.decision, run.attempt, await finish(run)], [RUN, 0, { held: true }])
   })
 
+  it('refuse to start without a retention, or with an id that ends in a slash', async () => {
+    assert.deepEqual(await start('unstated', { rememberMs: 0 }), { error: 'INVALID_REQUEST' })
+    assert.deepEqual(await start('nightly/'), { error: 'INVALID_REQUEST' })
+    assert.equal(await client.count({ prefix: 'unstated' }), 0)
+  })
+
+  it('finish a job that a node of 0.7.0 has started without a retention', async () => {
+    const started = jobHandle.decode((await start('older/run')).handle as Uint8Array)
+    const request = { ...started.request, rememberMs: 0 }
+    await finish({ handle: jobHandle.encode({ ...started, request, detailsLease: 0n }) })
+    const [lease] = await client.leases({ ids: [(await client.get('older/run/done'))!.lease!] })
+    assert.ok(lease!.ttlMs >= DAY_MS && lease!.ttlMs < DAY_MS + 60_000)
+  })
+
   it("skip an id that names another job's details", async () => {
     await finish(await start('item'))
     assert.equal((await start('item.balsa-job')).decision, DONE)
@@ -288,6 +307,7 @@ describe('a call that overlaps with its retry', () => {
       const request = {
         name: method === 'Lock' ? name : Buffer.from(name),
         id: name,
+        rememberMs: DAY_MS,
         lease: await grpc.grant(),
       }
       const cancelWait = async (): Promise<number> => {
@@ -345,7 +365,7 @@ describe('the Locks service', () => {
   })
 
   it('refuses bad input, and writes nothing', async () => {
-    const valid = { name: 'wrong', id: 'wrong', lease: await grpc.grant() }
+    const valid = { rememberMs: DAY_MS, name: 'wrong', id: 'wrong', lease: await grpc.grant() }
     const long = 'wrong'.repeat(20_000)
     const common = [
       { name: '', id: '' },
@@ -388,12 +408,12 @@ describe('the Locks service', () => {
       await client.changeAccessControl(change)
     using app = new LocksClient([node.clientAddress], 'app:pw')
     for (const method of ['Lock', 'Unlock', 'StartJob', 'FinishJob']) {
-      const request = { name: 'theirs', id: 'theirs', lease, handle }
+      const request = { name: 'theirs', id: 'theirs', lease, handle, rememberMs: DAY_MS }
       assert.deepEqual(await grpc.call(method, request), { error: 'UNAUTHENTICATED' }, method)
       assert.deepEqual(await app.call(method, request), { error: 'PERMISSION_DENIED' }, method)
     }
-    const run = await app.call('StartJob', { id: 'ours', lease })
+    const run = await app.call('StartJob', { id: 'ours', lease, rememberMs: DAY_MS })
     assert.deepEqual(await app.call('FinishJob', { handle: run.handle, succeeded: true }), { held: true })
-    assert.equal((await app.call('StartJob', { id: 'ours', lease })).decision, DONE)
+    assert.equal((await app.call('StartJob', { id: 'ours', lease, rememberMs: DAY_MS })).decision, DONE)
   })
 })

@@ -217,7 +217,9 @@ const observe: Row['open'] = async (scene) => {
 const waitInQueue: Row['open'] = async (scene) => {
   const { name, root } = scene
   const lease = scene.path.startsWith('/balsa.') ? (await root.lease({ ttlMs: 240_000 })).id : undefined
-  const call = new RawCall(scene).send(lease ? { name, id: name, lease } : { name: base64(name) })
+  const call = new RawCall(scene).send(
+    lease ? { name, id: name, lease, rememberForever: true } : { name: base64(name) },
+  )
   const isQueued = async (): Promise<boolean> => {
     for await (const { key } of root.scan({ prefix: `${name}/` }))
       if (Buffer.from(key).toString() !== scene.key) return true

@@ -6,6 +6,7 @@ import { startCluster } from '../../support/calm-cluster.ts'
 import { Outcome } from '../../support/manual-clock.ts'
 import { DOCUMENTED, SCENARIOS } from '../../support/round-trips.ts'
 import { UNTRACKED_PREFIX } from '../../../campaigns/sim/workload/operation.ts'
+import { DAY_MS } from '../../../src/common/units.ts'
 
 /** A trip takes five times as long as a round, so a call's duration gives both counts. */
 const ROUND_MS = 20
@@ -74,12 +75,18 @@ describe('a job', () => {
       const calm = startCluster(1, { ...KV_LIMITS, maxLeases: 3, reservedLeases: 0, lockLeases: 0 })
       const client = calm.client('a')
       const useLease = (key: string) => client.put(key, '', { ttlMs: 600_000 })
-      assert.equal(calm.waitFor(client.runOnce('last', () => useLease('a'))).ran, true)
+      assert.equal(
+        calm.waitFor(client.runOnce('last', () => useLease('a'), { rememberMs: DAY_MS })).ran,
+        true,
+      )
       calm.waitFor(useLease('b'))
-      assert.throws(() => calm.waitFor(client.runOnce('next', () => assert.fail())), {
+      assert.throws(() => calm.waitFor(client.runOnce('next', () => assert.fail(), { rememberMs: DAY_MS })), {
         code: 'RESOURCE_EXHAUSTED',
       })
-      assert.equal(calm.waitFor(client.runOnce('last', () => assert.fail())).ran, false)
+      assert.equal(
+        calm.waitFor(client.runOnce('last', () => assert.fail(), { rememberMs: DAY_MS })).ran,
+        false,
+      )
     }))
 
   for (const taskMs of [900, 3000])

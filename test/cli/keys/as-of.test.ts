@@ -70,31 +70,55 @@ describe('all readers of the past, at the same times', () => {
     }
   })
 
-  it('name the revision before the writes that may be later, or leave those out', async () => {
-    const at = second(20.5)
-    const { revision, revisionBefore, ...flags } = await client.revisionAt(at)
-    assert.deepEqual(flags, { approximate: true, ambiguous: false })
-    assert.equal((await client.get('k', { revision: revisionBefore }))?.text(), 'good')
-    const warning = new RegExp(`warning: .*later than.*-revision ${revisionBefore}\n`)
-    for (const reader of [
-      ...readers.slice(0, -1),
-      'changes --since 1h --until',
-      'changes --undo --since 1h --until',
-    ])
-      assert.match((await run(reader, at.toJSON())).errors, warning, reader)
-    for (const reader of readers.slice(0, 2)) {
-      const { text } = await run(reader, at.toJSON(), '--json')
-      assert.ok(
-        text.startsWith(
-          `{"revision":${revision},"approximate":true,"revisionBefore":${revisionBefore},"entries":[{`,
-        ),
-        text,
+  it('leave out the writes that may be later, and name both revisions', async () => {
+    for (const at of [second(20), second(20.5)]) {
+      const span = { approximate: true, revisionBefore: 2, revisionAfter: 4 }
+      assert.deepEqual(await client.revisionAt(at), { revision: 2, ambiguous: false, ...span })
+      assert.equal((await client.get('k', { at }))?.text(), 'good')
+      for (const reader of [...readers, 'changes k --undo --since 1h --until']) {
+        const { text, errors } = await run(reader, at.toJSON())
+        assert.doesNotMatch(text, /bad/, reader)
+        assert.match(errors, /warning: .*revision 2, .*-revision 4\n/, reader)
+      }
+      for (const reader of readers.slice(0, 2)) {
+        const { entries, ...state } = JSON.parse((await run(reader, at.toJSON(), '--json')).text) as {
+          entries: { value: string }[]
+        }
+        assert.deepEqual([state, entries[0]!.value], [{ revision: 2, ...span }, 'good'])
+      }
+      assert.match((await run('archive get k --at', at.toJSON())).text, /good/)
+    }
+  })
+
+  it('do not warn about writes to other keys', async () => {
+    for (const reader of ['get --prefix j --at', 'export j - --at', 'changes j --from-revision 2 --until'])
+      assert.doesNotMatch((await run(reader, second(20.5).toJSON())).errors, /warning/, reader)
+  })
+
+  it('accept the times of Temporal', async () => {
+    const instant = second(15).toTemporalInstant()
+    for (const time of [instant, instant.toZonedDateTimeISO('Asia/Tokyo')]) {
+      assert.equal((await client.get('k', { at: time }))?.text(), 'good')
+      assert.equal((await client.revisionAt(time)).revision, 2)
+      assert.equal(
+        (await client.changes({ key: 'k' }, { since: second(0), until: time }).toArray()).length,
+        1,
       )
     }
-    assert.match((await run('archive get k --at', at.toJSON())).text, /good/)
+    await assert.rejects(client.revisionAt(Temporal.Now.plainDateISO() as never), {
+      code: 'INVALID_ARGUMENT',
+    })
+  })
+
+  it('undo nothing whose start is in doubt', async () => {
+    const at = second(20.5)
+    const refusal = { actual: 2, message: /--from-revision 4 to undo them too, or --from-revision 5/ }
+    await assert.rejects(run('changes k --undo --since', at.toJSON()), refusal)
+    assert.match((await run('changes k --undo --since', second(20).toJSON())).text, /good/)
+    await run('changes j --undo --since', at.toJSON())
     assert.match((await run('changes --since', at.toJSON())).errors, /may be older than --since/)
     const period = await callConsole(node.clientAddress, 'changePeriod', { sinceMs: at.getTime() })
-    assert.equal('from' in period && period.lastUncertain, revision)
+    assert.equal('from' in period && period.lastUncertain, 4)
   })
 
   it('refuse equal dates, which look like a whole day', async () => {

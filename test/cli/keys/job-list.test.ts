@@ -8,6 +8,7 @@ import { callConsole } from '../../support/console.ts'
 import { allFeatures, LiveCluster, STABLE_LEADER } from '../../support/live-cluster.ts'
 import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { balsa, realWorld } from '../support/balsa.ts'
+import { DAY_MS } from '../../../src/common/units.ts'
 
 describe('balsa job', () => {
   let cluster: LiveCluster
@@ -31,9 +32,14 @@ describe('balsa job', () => {
     await client.put('a/old/done', '1')
     await client.put('a/data/done', 'false')
     for (const id of ['a/bad\n', 'a/good'])
-      await assert.rejects(client.runOnce(id, () => Promise.reject(new Error('disk\x1b[2J'))))
+      await assert.rejects(
+        client.runOnce(id, () => Promise.reject(new Error('disk\x1b[2J')), {
+          rememberMs: DAY_MS,
+          storeErrorMessage: true,
+        }),
+      )
     await client.runOnce('a/good', () => {}, { rememberMs: Infinity })
-    const { result } = await client.runOnce('a/now', () => run('job', 'ls', 'a/'))
+    const { result } = await client.runOnce('a/now', () => run('job', 'ls', 'a/'), { rememberMs: DAY_MS })
     const expected = [
       /^id +state +host +started +duration +attempts +forgotten +last failure$/,
       /^a\/now +running +\S+ +[\d-]{10} [\d:]{8} +\S+s +1 +in \w+$/,
@@ -52,7 +58,7 @@ describe('balsa job', () => {
 
   it('shows the latest run first, whatever the ids and tokens of the others', async () => {
     await cluster.client.putMany(Array.from({ length: 365 }, (_, i) => [`b/${i}/done`, '999999'] as const))
-    await cluster.client.runOnce('b/200x', () => {})
+    await cluster.client.runOnce('b/200x', () => {}, { rememberMs: DAY_MS })
     const { jobs, total, more } = await list('b/', '--limit', '3')
     assert.deepEqual([jobs[0]!['id'], jobs.length, total, more], ['b/200x', 3, 366, true])
     assert.match((await run('job', 'ls', 'b/')).errors, /the latest 50 of 366 jobs/)
@@ -72,14 +78,14 @@ describe('balsa job', () => {
 
   it('completes and forgets a job, unless it is running or unknown', async () => {
     const { client } = cluster
-    const { result } = await client.runOnce('d/1', () => run('job', 'forget', 'd/1'))
+    const { result } = await client.runOnce('d/1', () => run('job', 'forget', 'd/1'), { rememberMs: DAY_MS })
     assert.equal(result!.exitCode, 75)
     const words = [...globals(), 'job', 'forget']
     assert.deepEqual(await candidatesFor(words, 'd/', realWorld().context, COMMANDS), [{ word: 'd/1' }])
     assert.equal((await run('job', 'forget', 'd/1')).exitCode, 0)
     const { exitCode, text } = await run('job', 'forget', 'd/1', '--json')
     assert.deepEqual([exitCode, text], [1, '{"forgotten":false}\n'])
-    assert.equal((await client.runOnce('d/1', () => {})).ran, true)
+    assert.equal((await client.runOnce('d/1', () => {}, { rememberMs: DAY_MS })).ran, true)
   })
 })
 
@@ -91,7 +97,8 @@ describe('a list of jobs under a quota', () => {
     const { nodes } = await client.status()
     const follower = nodes.find(({ role }) => role === 'follower')!.clientAddress
     const run = (line: string) => balsa('--endpoints', follower, '--timeout', '1m', ...line.split(' '))
-    const fail = (id: string) => assert.rejects(client.runOnce(id, () => Promise.reject(new Error('failed'))))
+    const fail = (id: string) =>
+      assert.rejects(client.runOnce(id, () => Promise.reject(new Error('failed')), { rememberMs: DAY_MS }))
     async function isIncomplete(operands: string): Promise<boolean> {
       const { exitCode, text, errors } = await run(`job ls ${operands} --json`)
       const { incomplete = false } = JSON.parse(text) as { incomplete?: boolean }

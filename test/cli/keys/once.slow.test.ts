@@ -23,6 +23,7 @@ import { temporaryDirectory } from '../../support/temporary-directory.ts'
 import { until } from '../../support/until.ts'
 import { balsaIn, realWorld } from '../support/balsa.ts'
 import { type FakeWorld, fakeWorld } from '../support/fake-context.ts'
+import { DAY_MS } from '../../../src/common/units.ts'
 
 const dir = temporaryDirectory()
 
@@ -60,7 +61,7 @@ describe('balsa once', needs('posix'), () => {
       env: { BALSA_ENDPOINTS: node.clientAddress },
       stdin: Object.assign(Readable.from([]), { isTTY }),
     })
-  const once = (...args: string[]) => balsaIn(newWorld(), 'once', ...args)
+  const once = (...args: string[]) => balsaIn(newWorld(), 'once', '--remember', '1d', ...args)
 
   async function stateOf(id: string): Promise<string> {
     for await (const { state, attempt } of client.jobs(id))
@@ -80,14 +81,18 @@ describe('balsa once', needs('posix'), () => {
   })
 
   it('gives a hint that works for an id that looks like an option', async () => {
-    await client.runOnce('-n', () => {})
+    await client.runOnce('-n', () => {}, { rememberMs: DAY_MS })
     const { errors } = await once('--', '-n', 'false')
     const hint = /`balsa (job forget .*)`/.exec(errors)![1]!
     assert.equal((await balsaIn(newWorld(), ...hint.split(' '))).exitCode, 0)
     assert.equal(await stateOf('-n'), 'unknown')
   })
 
-  for (const [name, ...flags] of [['lock'], ['once'], ['once', '--lock', 'hung-too']] as const) {
+  for (const [name, ...flags] of [
+    ['lock'],
+    ['once', '--remember', '1d'],
+    ['once', '--remember', '1d', '--lock', 'hung-too'],
+  ] as const) {
     it(`stops a command after \`${[name, ...flags].join(' ')} --max-hold\``, async () => {
       const { ended, hadTime } = await startPolite(newWorld(), name, 'hung', ...flags, '--max-hold', '1s')
       const { exitCode, errors } = await ended
@@ -109,12 +114,15 @@ describe('balsa once', needs('posix'), () => {
     })
   }
 
-  it('warns about an id that ends in a slash, whether it runs or not', async () => {
-    for (const command of ['true', 'false']) {
-      const { exitCode, errors } = await once('nightly/', '--', command)
-      assert.equal(exitCode, 0)
-      assert.match(errors, /warning: the job id "nightly\/" ends in a slash/)
-    }
+  it('refuses an id that ends in a slash, and a missing --remember', async () => {
+    assert.equal((await once('nightly/', '--', 'true')).exitCode, 2)
+    assert.equal((await balsaIn(newWorld(), 'once', 'nightly/1', '--', 'true')).exitCode, 2)
+    assert.equal(await client.count({ prefix: 'nightly/' }), 0)
+  })
+
+  it('stores nothing of a command that cannot start', async () => {
+    assert.notEqual((await once('unstarted', '--', 'pg_dump postgres://app:hunter2@db')).exitCode, 0)
+    assert.ok(!(await client.get('unstarted.balsa-job'))!.text().includes('hunter2'))
   })
 
   it('stores no details with --no-details, and skips an id that names any', async () => {
@@ -125,7 +133,15 @@ describe('balsa once', needs('posix'), () => {
   })
 
   it('records a command that finished while its wrapper was paused', async () => {
-    const { ended, finish } = await startPolite(newWorld(), 'once', 'paused', '--ttl', '3s')
+    const { ended, finish } = await startPolite(
+      newWorld(),
+      'once',
+      'paused',
+      '--remember',
+      '1d',
+      '--ttl',
+      '3s',
+    )
     finish()
     execFileSync('sleep', ['3'])
     assert.deepEqual([(await ended).exitCode, await stateOf('paused')], [3, 'done'])
@@ -134,7 +150,7 @@ describe('balsa once', needs('posix'), () => {
   it('waits for --lock, and says when it joins the queue again', async () => {
     const held = await client.lock('shared')
     const world = newWorld()
-    const ended = balsaIn(world, 'once', 'second', '--lock', 'shared', '--', 'true')
+    const ended = balsaIn(world, 'once', 'second', '--remember', '1d', '--lock', 'shared', '--', 'true')
     await until('it to wait', async () => (await client.count({ prefix: 'shared/' })) === 2)
     await client.deleteRange({ prefix: 'shared/' })
     await held.release()
@@ -145,7 +161,7 @@ describe('balsa once', needs('posix'), () => {
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT'] as const) {
     it(`does not record a command after ${signal}, even in a terminal`, async () => {
       const world = newWorld(true)
-      const { ended, finish } = await startPolite(world, 'once', signal, '--json')
+      const { ended, finish } = await startPolite(world, 'once', signal, '--remember', '1d', '--json')
       world.signals.emit(signal)
       finish()
       const { exitCode, errors } = await ended
@@ -157,7 +173,7 @@ describe('balsa once', needs('posix'), () => {
 
   it('counts a signal that reaches the command first', needs('linux'), async () => {
     const world = newWorld()
-    const { ended, pid } = await startPolite(world, 'once', 'late')
+    const { ended, pid } = await startPolite(world, 'once', 'late', '--remember', '1d')
     process.kill(pid, 'SIGTERM')
     await until('the command to exit', () => !existsSync(`/proc/${pid}`))
     world.signals.emit('SIGTERM')
@@ -167,14 +183,31 @@ describe('balsa once', needs('posix'), () => {
 
   it('records a stopped command with --trust-exit-code', async () => {
     const world = newWorld()
-    const { ended } = await startPolite(world, 'once', 'trusted', '--trust-exit-code', '--grace', '1m')
+    const { ended } = await startPolite(
+      world,
+      'once',
+      'trusted',
+      '--remember',
+      '1d',
+      '--trust-exit-code',
+      '--grace',
+      '1m',
+    )
     world.signals.emit('SIGTERM')
     assert.deepEqual([(await ended).exitCode, await stateOf('trusted')], [0, 'done'])
   })
 
   it('says that the job ran if the record fails, even after a signal', async () => {
     const world = newWorld()
-    const { ended } = await startPolite(world, 'once', 'taken', '--trust-exit-code', '--json')
+    const { ended } = await startPolite(
+      world,
+      'once',
+      'taken',
+      '--remember',
+      '1d',
+      '--trust-exit-code',
+      '--json',
+    )
     await client.put('taken/done', 'false')
     world.signals.emit('SIGTERM')
     const { exitCode, errors } = await ended
@@ -184,7 +217,7 @@ describe('balsa once', needs('posix'), () => {
 
   it('does not record a command that lost either lock', async () => {
     for (const prefix of ['lost/', 'named/']) {
-      const { ended } = await startPolite(newWorld(), 'once', 'lost', '--lock', 'named')
+      const { ended } = await startPolite(newWorld(), 'once', 'lost', '--remember', '1d', '--lock', 'named')
       await client.deleteRange({ prefix })
       assert.equal((await ended).exitCode, 3)
       assert.match(await stateOf('lost'), /lost the lock.*was deleted/)

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { readdirSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, before, describe, it, mock } from 'node:test'
 import { parseTime } from '../../../src/cli/input/times.ts'
@@ -58,20 +58,33 @@ describe('the times of changes on the command line', () => {
     assert.equal((await run('watch', '--from-revision', '3', '--exec', command)).exitCode, 9)
   })
 
-  it('are shown by get, and select the same state when pasted', async () => {
+  it('are those of the last change for a batch, whose changes are on standard input', async () => {
+    const file = join(temporaryDirectory(), 'batch')
+    const command = `{ echo "$BALSA_REVISION $BALSA_TIME"; cat; } > ${file}; exit 9`
+    const { exitCode, errors } = await run('watch', 'a', '--from-revision', '3', '--exec', command, '--batch')
+    const [position, ...lines] = readFileSync(file, 'utf8').trimEnd().split('\n')
+    assert.deepEqual([exitCode, position], [9, `4 ${timeOf(4)}`])
+    assert.deepEqual(
+      lines.map((line) => (JSON.parse(line) as { value: string }).value),
+      ['v3', 'v4'],
+    )
+    assert.match(errors, /resume with --from-revision 3/)
+  })
+
+  it('are shown by get, and select the state before the change when pasted', async () => {
     for (const keys of [['a'], ['--prefix', 'a']]) {
       const [, created, changed] = /created (.*), changed (.*)/.exec(
         (await run('get', ...keys, '--long')).text,
       )!
       for (const [time, value] of [
-        [created!, 'v2'],
-        [changed!, 'v4'],
+        [created!, ''],
+        [changed!, 'v3'],
         ['90s', 'v3'],
       ] as const) {
         const { text, errors } = await run('get', ...keys, '--raw', '--at', time)
         assert.equal(text, value)
         // A shown time is the start of a span, so the write itself may be later.
-        assert.match(errors, time === '90s' ? /^$/ : /^.*may include writes later.*\n$/)
+        assert.match(errors, time === '90s' ? /^$/ : /use --revision [24]\n/)
       }
       const json = new RegExp(`"created":"${timeOf(2)}".*"modified":"${timeOf(4)}"`)
       assert.match((await run('get', ...keys, '--json')).text, json)
@@ -80,14 +93,14 @@ describe('the times of changes on the command line', () => {
 
   it('select the state to export', async () => {
     const line = '{"key":"a","value":"v3","encoding":"utf8","createRevision":2,"modRevision":3,"version":2}\n'
-    assert.equal((await run('export', '', '-', '--at', timeOf(3))).text, line)
+    assert.equal((await run('export', '', '-', '--at', timeOf(3.5))).text, line)
     assert.equal((await run('export', '', '-', '--revision', '3')).text, line)
   })
 
   it('come with a warning if two changes of the key share one', async () => {
     const { text, errors } = await run('get', 'b', '--at', timeOf(5))
-    assert.equal(text, 'second\n')
-    assert.match(errors, /may include writes later.*--revision 4/)
+    assert.equal(text, '')
+    assert.match(errors, /reading revision 4.*--revision 6/)
   })
 
   it('are refused outside the history, with one that works and without leaving a file', async () => {
@@ -145,6 +158,10 @@ describe('a time', () => {
     await cluster.client.put('a', '1')
     const flags = ['--endpoints', cluster.addresses[0]!, '--consistency', 'stale', '--timeout', '1m']
     await until('the write', async () => (await balsa('get', 'a', ...flags)).exitCode === 0)
+    await until(
+      'the end of its span',
+      async () => (await balsa('get', 'a', '--at', '0s', ...flags)).exitCode === 0,
+    )
     await cluster.nodes[1]!.stop()
     assert.match((await balsa('get', 'a', '--long', '--at', '0s', ...flags)).text, /changed \d{4}-/)
   })
@@ -169,19 +186,21 @@ describe('a time', () => {
     const world = fakeWorld({
       methods: {
         revisionAt: async () => ({
-          revision: 7,
+          revision: 5,
           approximate: true,
           ambiguous: true,
           revisionBefore: 5,
+          revisionAfter: 7,
           incomplete: true,
         }),
-        read: async () => ({ revision: 7, entries: [entry('a', '1'), entry('b', '2')] }),
+        getMany: async (_, options) => (options?.revision === 7 ? [entry('a', '2')] : [undefined]),
+        read: async () => ({ revision: 5, entries: [entry('a', '1'), entry('b', '2')] }),
       },
     })
     assert.equal(await world.run('get', 'a', 'b', '--at', '5m'), 0)
     assert.match(
       world.stderr.text,
-      /set back; reading revision 7\n.*approximate; reading revision 7.*\n.*--revision 5/,
+      /set back; reading revision 5\n.*approximate; reading revision 5.*\n.*--revision 7/,
     )
   })
 })

@@ -81,6 +81,7 @@ describe('a wrapped command', needs('linux', program('perl'), program('bash')), 
   function argsOf(wrapper: string, program: string, flags: readonly string[] = []): string[] {
     const start = ['--endpoints', node.clientAddress, '--timeout', '30s', wrapper, ...flags]
     if (wrapper === 'watch') return [...start, 'watched', '--from-revision', '1', '--exec', `exec ${program}`]
+    if (wrapper === 'once') start.push('--remember', '1d')
     return [...start, randomUUID(), '--', program]
   }
 

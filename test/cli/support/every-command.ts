@@ -23,7 +23,7 @@ export const CONCURRENT: readonly (readonly Row[])[] = [
   ],
   ['ls', 'count', 'du', 'changes --from-revision 2', 'transaction {"then":[{"increment":"@t"}]}'],
   ['lock @l -- NODE -v', 'lock ls', 'elect @e -- NODE -v'],
-  ['once @j -- NODE -v', 'job ls @j', 'job forget @j'],
+  ['once @j --remember 1d -- NODE -v', 'job ls @j', 'job forget @j'],
   ['lease ls', ['lease show 1', /not found/], ['lease revoke 1', /not found/]],
   [['status', /n1 .*leader/]],
   [['top --once', /n1 .*leader/]],

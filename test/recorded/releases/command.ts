@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { promisify } from 'node:util'
 import type { Command } from 'commander'
+import { withUpgradeSteps } from '../../../campaigns/release/upgrade-steps.ts'
 import type { CliContext } from '../../../src/cli/context.ts'
 import type * as Program from '../../../src/cli/program.ts'
 import type * as Run from '../../../src/cli/run.ts'
@@ -196,7 +197,10 @@ export function outputsOf(root: string, lines: readonly string[] = COMMAND_LINES
     const directory = temporaryDirectory()
     const shapes: Facts = {}
     for (const line of lines) {
-      const { code, stdout, stderr } = await runNode([...balsa, ...line.split(' ').slice(1)], directory)
+      const { code, stdout, stderr } = await runNode(
+        [...balsa, ...withUpgradeSteps(line).split(' ').slice(1)],
+        directory,
+      )
       const fields = [...shapeOf(parse(stdout), 'stdout'), ...shapeOf(parse(stderr), 'stderr')]
       shapes[line] = [`exit code ${String(code)}`, ...new Set(fields.filter((each) => !TRANSIENT.test(each)))]
     }

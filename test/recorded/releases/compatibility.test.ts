@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
+import { withUpgradeSteps } from '../../../campaigns/release/upgrade-steps.ts'
 import { setUp } from '../../../scripts/lib/setup.ts'
 import { commandsOf, outputsOf, settingsOf } from './command.ts'
 import { Project } from './library.ts'
@@ -38,7 +39,10 @@ describe("what the previous release's manual shows", () => {
   const { examples, interfaces } = readRecording()
 
   it('still compiles and exists, except for the accepted breaks', async () => {
-    const project = new Project(ROOT, examples)
+    const project = new Project(
+      ROOT,
+      Object.fromEntries(Object.entries(examples).map(([name, code]) => [name, withUpgradeSteps(code)])),
+    )
     const losses = [
       ...project.errors(),
       ...lost(interfaces.exports, project.exports()),

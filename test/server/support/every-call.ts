@@ -35,7 +35,7 @@ const FIELDS = {
 const REQUESTS: Readonly<Record<string, object>> = {
   '/balsa.v1.Kv/Put': { key: TEXT, value: TEXT },
   '/balsa.v1.Kv/RevokeLease': { lease: 8 },
-  '/balsa.v1.Locks/StartJob': { id: 'job', lease: 7 },
+  '/balsa.v1.Locks/StartJob': { id: 'job', lease: 7, rememberForever: true },
   '/balsa.v1.Cluster/TransferLeadership': { to: 'unknown' },
   '/etcdserverpb.Lease/LeaseRevoke': { ID: 8 },
   '/etcdserverpb.KV/Put': { key: TEXT, value: TEXT },

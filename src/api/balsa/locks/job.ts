@@ -1,10 +1,14 @@
-import { DEFAULT_REMEMBER_MS, detailsKey, recordKey } from '../../../coordination/job-record.ts'
+import { detailsKey, recordKey } from '../../../coordination/job-record.ts'
 import { refusesOnlyDetails, type StoredJob } from '../../../coordination/job-transactions.ts'
 import { waiterKey } from '../../../coordination/lock-transactions.ts'
 import type { StartJobRequest } from '../../../wire/unary/locks.ts'
 import { checkWaiter } from './lock.ts'
 import { CallError, invalidCall } from './store.ts'
+import { DAY_MS } from '../../../common/units.ts'
 import { unpooled } from '../../../common/unpooled.ts'
+
+/** The retention in a handle from a node of 0.7.0, which did not require one. */
+const UNSTATED_REMEMBER_MS = DAY_MS
 
 /** A job, with one caller's keys in the queues of its locks. */
 export interface Job extends StoredJob {
@@ -25,7 +29,7 @@ export function jobOf(request: StartJobRequest): Job {
     request,
     recordKey: keyOf(recordKey(id)),
     detailsKey: keyOf(detailsKey(id)),
-    rememberMs: rememberForever ? Infinity : rememberMs || DEFAULT_REMEMBER_MS,
+    rememberMs: rememberForever ? Infinity : rememberMs || UNSTATED_REMEMBER_MS,
     idKey: keyOf(waiterKey(id, lease)),
     namedKey: lock === '' ? undefined : keyOf(waiterKey(lock, lease)),
   }

@@ -4,6 +4,7 @@ import { CANCELED } from '../../../requests/call-guard.ts'
 import {
   detailsIn,
   foreignRecord,
+  ID_ENDS_IN_SLASH,
   nextDetails,
   ownerOfDetails,
   tokenIn,
@@ -53,7 +54,11 @@ export function startJob(
   request: StartJobRequest,
   caller: BlockingCaller,
 ): Promise<StartJobResponse> {
-  return new JobStart(store, jobOf(request), caller).decide()
+  const job = jobOf(request)
+  if (request.id.endsWith('/')) throw invalidCall(ID_ENDS_IN_SLASH)
+  if (request.rememberMs === 0 && !request.rememberForever)
+    throw invalidCall('set remember_forever for a job that must never run again, or else remember_ms')
+  return new JobStart(store, job, caller).decide()
 }
 
 /**

@@ -28,7 +28,10 @@ export function addExport(program: Command, invocation: Invocation): void {
     async (prefix: string, name: string, { force = false, ...flags }: ExportFlags) => {
       await withClient(command, invocation, async (call) => {
         const { signal = new AbortController().signal } = call.options
-        const readOptions = { ...callOptions(call.options), ...(await asOf(flags, call)).readOptions }
+        const readOptions = {
+          ...callOptions(call.options),
+          ...(await asOf(flags, { prefix }, call)).readOptions,
+        }
         const target = await openBackupTarget(name, invocation.context, { force, signal })
         const keys = await exportTo(target, prefix, readOptions, flags, call)
         await writeLines(invocation.context.stderr, `exported ${keys} ${keys === 1 ? 'key' : 'keys'}`)

@@ -80,7 +80,7 @@ export function addGet(program: Command, invocation: Invocation): void {
     const requestedKeys = keys.map((key) => decode(key, notation))
     await withClient(command, invocation, async (call) => {
       const { client, options } = call
-      const state = await asOf(flags, call)
+      const state = await asOf(flags, { keys: requestedKeys }, call)
       const { revision, entries } = await client.read(requestedKeys, readOptions(state, flags, call))
       const { stdout } = invocation.context
       if (options.json) {
@@ -114,11 +114,13 @@ async function printRange(
     const { client, options } = call
     const { stdout } = invocation.context
     const { limit } = flags
-    const state = await asOf(flags, call)
-    const found = client.scan(
-      { prefix: decode(prefix, notation) },
-      { ...readOptions(state, flags, call), ...longScan(call), ...(limit && { limit }) },
-    )
+    const range = { prefix: decode(prefix, notation) }
+    const state = await asOf(flags, range, call)
+    const found = client.scan(range, {
+      ...readOptions(state, flags, call),
+      ...longScan(call),
+      ...(limit && { limit }),
+    })
     const jsonStart = (): string =>
       `${JSON.stringify({ revision: found.revision, ...state.uncertainty }).slice(0, -1)},"entries":[`
     let count = 0

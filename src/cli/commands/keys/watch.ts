@@ -1,5 +1,6 @@
 import { type Command, Option } from 'commander'
 import type { Change } from '../../../client/calls/results.ts'
+import type { Watch } from '../../../client/watches/watch.ts'
 import { type CliContext, type Invocation, print, writeLines } from '../../context.ts'
 import { parseRevision } from '../../input/option-values.ts'
 import { type Destination, escapeField, escapeLastField } from '../../output/escape.ts'
@@ -26,6 +27,7 @@ interface WatchCommandOptions extends NotationFlags {
   readonly fromRevision?: number
   readonly long?: boolean
   readonly exec?: string
+  readonly batch?: boolean
   readonly grace: number
 }
 
@@ -48,10 +50,16 @@ export function addWatch(program: Command, invocation: Invocation): void {
       'run this shell command for each change, one at a time, with $BALSA_TYPE (put or delete), ' +
         '$BALSA_KEY, $BALSA_REVISION and $BALSA_TIME (empty if unknown) set and the value on standard input',
     )
+    .option(
+      '--batch',
+      'with --exec: run the command once for all changes that have arrived, with $BALSA_REVISION and $BALSA_TIME ' +
+        'of the last one set, and the lines of --json on standard input',
+    )
     .addOption(graceOption())
   addNotationOptions(command).action(async (prefixArg: string, flags: WatchCommandOptions) => {
     if (flags.exec === undefined && command.getOptionValueSource('grace') === 'cli')
       throw new UsageError('--grace requires --exec')
+    if (flags.exec === undefined && flags.batch) throw new UsageError('--batch requires --exec')
     const notation = notationOf(flags)
     const prefix = decode(prefixArg, notation)
     const launch = flags.exec === undefined ? undefined : shellLaunchOf(flags.exec)
@@ -68,7 +76,7 @@ export function addWatch(program: Command, invocation: Invocation): void {
       if (launch !== undefined) return runForEach(watch, launch, flags, invocation.context)
       for await (const change of watch) {
         const line = options.json
-          ? JSON.stringify({ ...jsonChange(change, notation), ...jsonRevisionTime(change.time) })
+          ? formatJson(change, notation)
           : `${formatRevision(change, times)}\t${formatChange(change, notation, stdout)}`
         await print(stdout, `${line}\n`)
         // For example, `balsa watch | head -1`.
@@ -79,6 +87,23 @@ export function addWatch(program: Command, invocation: Invocation): void {
   })
 }
 
+function formatJson(change: Change, notation: Notation): string {
+  return JSON.stringify({ ...jsonChange(change, notation), ...jsonRevisionTime(change.time) })
+}
+
+async function* singly(watch: Watch): AsyncGenerator<readonly Change[]> {
+  for await (const change of watch) yield [change]
+}
+
+/** Groups all whole revisions that have arrived. */
+async function* inBatches(watch: Watch): AsyncGenerator<readonly Change[]> {
+  const batch: (readonly Change[])[] = []
+  for await (const changes of watch.byRevision()) {
+    batch.push(changes)
+    if (!watch.hasBacklog) yield batch.splice(0).flat()
+  }
+}
+
 function formatChange({ key, entry }: Change, notation: Notation, destination: Destination): string {
   const value = entry === undefined ? '(deleted)' : display(entry.value, notation)
   return `${escapeField(display(key, notation), destination)}\t${escapeLastField(value, destination)}`
@@ -86,21 +111,23 @@ function formatChange({ key, entry }: Change, notation: Notation, destination: D
 
 /** Runs the `--exec` command until it fails or is interrupted. Resolves to the exit code. */
 async function runForEach(
-  changes: AsyncIterable<Change>,
+  watch: Watch,
   command: Launch,
   flags: WatchCommandOptions,
   context: CliContext,
 ): Promise<number> {
   let lastRevision: number | undefined
   try {
-    for await (const change of changes) {
-      const { exitCode, signal } = await run(command, change, flags, context)
-      lastRevision = change.revision
+    for await (const changes of flags.batch ? inBatches(watch) : singly(watch)) {
+      const { exitCode, signal } = await (flags.batch
+        ? runForBatch(command, changes, flags, context)
+        : run(command, changes[0]!, flags, context))
+      lastRevision = changes.at(-1)!.revision
       if (exitCode === 0 && signal === undefined) continue
       const cause =
         signal === undefined ? `the command exited with code ${exitCode}` : `interrupted by ${signal}`
       // Rerunning the command from this revision misses no change.
-      await writeLines(context.stderr, `balsa: ${cause}; resume with --from-revision ${lastRevision}`)
+      await writeLines(context.stderr, `balsa: ${cause}; resume with --from-revision ${changes[0]!.revision}`)
       return exitCode || new InterruptedError(signal!).exitCode
     }
     return ExitCode.Ok
@@ -111,6 +138,20 @@ async function runForEach(
   }
 }
 
+function runForBatch(
+  command: Launch,
+  changes: readonly Change[],
+  flags: WatchCommandOptions,
+  context: CliContext,
+): Promise<JobResult> {
+  const input = Buffer.from(changes.map((change) => `${formatJson(change, notationOf(flags))}\n`).join(''))
+  return new Job(command, { context, env: positionOf(changes.at(-1)!), input, graceMs: flags.grace }).exited
+}
+
+function positionOf({ revision, time }: Change): Record<string, string> {
+  return { BALSA_REVISION: `${revision}`, BALSA_TIME: time?.date.toISOString() ?? '' }
+}
+
 /** Runs the `--exec` command for one change. */
 async function run(
   command: Launch,
@@ -119,15 +160,10 @@ async function run(
   context: CliContext,
 ): Promise<JobResult> {
   const notation = notationOf(flags)
-  const { type, key, revision, entry, time } = change
+  const { type, key, revision, entry } = change
   // Environment variables cannot contain a null byte.
   const name = display(key, key.includes(0) ? 'hex' : notation)
-  const env = {
-    BALSA_TYPE: type,
-    BALSA_KEY: name,
-    BALSA_REVISION: `${revision}`,
-    BALSA_TIME: time?.date.toISOString() ?? '',
-  }
+  const env = { BALSA_TYPE: type, BALSA_KEY: name, ...positionOf(change) }
   try {
     const input = entry?.value ?? new Uint8Array(0)
     return await new Job(command, { context, env, input, graceMs: flags.grace }).exited

@@ -24,6 +24,7 @@ const ENVELOPE_FIELDS = [
   'revision',
   'approximate',
   'revisionBefore',
+  'revisionAfter',
   'entries',
 ]
 

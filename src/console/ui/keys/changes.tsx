@@ -7,7 +7,7 @@ import { type Column, Table } from '../table.tsx'
 import { bytesOf, escapeKey } from './bytes.ts'
 import { useChangedKeys } from './change-search.ts'
 import { KEYS_PER_STEP } from './change-windows.ts'
-import { changesCommand, undoCommand } from './commands.ts'
+import { changesCommand, type EquivalentCommand, undoCommand } from './commands.ts'
 import { Diff } from './diff.tsx'
 import { pluralize } from './labels.ts'
 import { Name } from './name.tsx'
@@ -118,6 +118,22 @@ function Missing({ missing, earliestMs, prefix }: MissingPeriod & { prefix: Byte
   )
 }
 
+/** If some of the changes may be from before the period, the user has to choose. */
+function undoCommands(
+  prefix: Bytes,
+  period: ChangePeriod,
+  rows: readonly ChangedKey[],
+): Record<string, EquivalentCommand> {
+  const { from, lastUncertain = 0, until } = period
+  const label = (first: number): string => `Undo from revision ${first}, except for keys with a lease`
+  if (rows.every(({ firstRevision }) => firstRevision > lastUncertain))
+    return { 'Undo, except for keys with a lease': undoCommand(prefix, period) }
+  const starts = [lastUncertain + 1, from].filter((first) => first <= until)
+  return Object.fromEntries(
+    starts.map((first) => [label(first), undoCommand(prefix, { from: first, until })]),
+  )
+}
+
 function Results({ prefix, sinceMs, period }: Query & { period: ChangePeriod }) {
   const [limit, setLimit] = useState(KEYS_PER_STEP)
   const [compared, setCompared] = useState<ChangedKey>()
@@ -126,8 +142,7 @@ function Results({ prefix, sinceMs, period }: Query & { period: ChangePeriod }) 
   const start = sinceMs === undefined ? 'in the retained history' : `since ${localTime(sinceMs)}`
   const commands = {
     'Equivalent command': changesCommand(prefix, sinceMs === undefined ? period.from : formatTime(sinceMs)),
-    ...(rows.length > 0 &&
-      unread === undefined && { 'Undo, except for keys with a lease': undoCommand(prefix, period) }),
+    ...(rows.length > 0 && unread === undefined && undoCommands(prefix, period, rows)),
   }
   return (
     <>
