@@ -50,7 +50,8 @@ export class JobQueue {
         status = { state: 'done', result: await handler(job.json(), signal) }
       } catch (error) {
         signal.throwIfAborted()
-        status = { state: 'failed', error: String(error) }
+        // The message can hold a secret, and the job's user sees this.
+        status = { state: 'failed', error: error instanceof Error ? error.name : 'Error' }
       }
       await this.#store.transaction({
         // A worker that was paused may have lost the job without knowing.
@@ -66,11 +67,12 @@ export class JobQueue {
 
   async #claimNext(lease: Lease, signal: AbortSignal): Promise<Entry> {
     for (;;) {
-      const jobs = this.#store.namespace('todo/').scan({ prefix: '' }, { signal })
+      // The first unclaimed job is near the front, so small pages are enough.
+      const jobs = this.#store.namespace('todo/').scan({ prefix: '' }, { signal, pageSize: 10 })
       for await (const job of jobs) {
         const { succeeded } = await this.#store.transaction({
           if: [
-            { key: `todo/${job.keyText}`, exists: true },
+            { key: `todo/${job.keyText}`, modRevision: job.modRevision },
             { key: `claims/${job.keyText}`, exists: false },
           ],
           then: [{ put: `claims/${job.keyText}`, value: '', leaseId: lease.id }],

@@ -109,10 +109,24 @@ describe('the example service', () => {
     assert.deepEqual(await get(other, 'ada/jobs/1'), expected)
   })
 
+  it('finishes thousands of jobs on two instances, although some are deleted from outside', async (t) => {
+    const jobs = storeOf(t).namespace('jobs/')
+    const ids = Array.from({ length: 2000 }, (_, i) => `ada/${i}`)
+    await jobs.putMany(ids.map((id) => [`todo/${id}`, { json: id }]))
+    await jobs.deleteRange({ prefix: 'todo/ada/19' })
+    const ran = new Set<unknown>()
+    const handler = async (id: unknown) => void ran.add(id)
+    await using _one = await start(t, { handler })
+    await using _other = await start(t, { handler })
+    await jobs.deleteRange({ prefix: 'claims/' })
+    await eventually(() => jobs.count({ prefix: 'todo/' }), 0)
+    assert.deepEqual(ran, new Set(ids.filter((id) => !id.startsWith('ada/19'))))
+  })
+
   it('records why a job failed', async (t) => {
     await using service = await start(t, { handler: () => Promise.reject(new Error('no paper')) })
     await put(service, 'ada/jobs/1')
-    await eventually(() => get(service, 'ada/jobs/1'), { state: 'failed', error: 'Error: no paper' })
+    await eventually(() => get(service, 'ada/jobs/1'), { state: 'failed', error: 'Error' })
   })
 
   it('shares the rate limit across instances', async (t) => {

@@ -66,7 +66,7 @@ const SLOWEST_TESTS = {
     ...['test/cli/impaired-endpoint', 'test/cli/one-address', 'test/api/revocation', 'test/docs/equivalents'],
     ...['test/cli/keys/wrapped-command', 'test/cli/access/issuers.slow', 'test/client/mistakes'],
     ...['test/cluster/tls.slow', 'test/requests/tokens/cluster', 'test/api/balsa/access-control.slow'],
-    'test/server/other-machines',
+    ...['test/server/other-machines', 'test/docs/hardships'],
   ],
   'slow-load': [
     ...['test/requests/long-operations', 'test/server/unexpected-errors', 'test/replica/speed/day'],
