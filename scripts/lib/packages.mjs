@@ -25,7 +25,6 @@ const CLIENT_PAGES = {
   'docs/client.md': 'Guide',
   'docs/transactions.md': 'Transactions and counters',
   'docs/client-reference.md': 'API reference',
-  'docs/guarantees.md': 'Guarantees',
   'docs/errors.md': 'Errors',
   'docs/recipes.md': 'Recipes',
   'docs/client-monitoring.md': 'Monitoring',
@@ -151,14 +150,14 @@ Install it from its .tgz file: packages named \`balsa\` or \`balsa-client\` on n
 }
 
 /**
- * Keeps the two latest sections, so that the package does not grow with every release.
+ * Keeps the latest section, so that the package does not grow with every release.
  *
  * @param {string} changelog
  */
 function recentChanges(changelog) {
   const [intro, ...sections] = changelog.split(/^(?=## )/m)
   const earlier = '## Earlier releases\n\nSee `balsa/CHANGELOG.md`.\n\n'
-  return [intro, ...sections.slice(0, 2), earlier, sections.at(-1)].join('')
+  return [intro, sections[0], earlier, sections.at(-1)].join('')
 }
 
 /**
