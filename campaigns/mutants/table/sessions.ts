@@ -255,6 +255,6 @@ export const SESSIONS: readonly Mutant[] = [
         replace: ``,
       },
     ],
-    caughtBy: swarm('jobs'),
+    caughtBy: tests('client/once-rules', 'client/session'),
   },
 ]
