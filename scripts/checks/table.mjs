@@ -75,6 +75,7 @@ const SLOWEST_TESTS = {
       'test/replica/flow/disks-and-links',
       'test/rpc/stack-faults',
       'test/client/bursts',
+      'test/client/queue-cost',
       'test/conformance/transport.slow',
     ],
   ],
