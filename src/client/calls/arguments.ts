@@ -93,7 +93,7 @@ export interface ReadOptions extends CallOptions {
    *
    * - `linearizable` (default): by a majority of the nodes.
    * - `lease`: like `linearizable`, but the leader usually responds without contacting the other nodes. This is
-   *   faster, but relies on clocks: see docs/guarantees.md.
+   *   faster, but relies on clocks that run at nearly the same rate.
    * - `stale`: not at all. Returns the state of any reachable node, and works without a leader.
    */
   readonly consistency?: Consistency | undefined
