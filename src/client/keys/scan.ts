@@ -133,7 +133,7 @@ function boundBytes(bytes: Bytes, limits: SizeLimits): Uint8Array {
   return isEmpty ? NO_BYTES : lookupKey(bytes, limits)
 }
 
-/** Where a scan gets its entries. */
+/** The source of the pages of a scan. */
 export interface PageSource {
   /** Reads one page of a range at a revision (0 for the latest). */
   read(query: RangeQuery, revision: number, isFirst: boolean): Promise<ReadResult>

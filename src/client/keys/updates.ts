@@ -89,7 +89,7 @@ export interface UpdateCall {
 
 type Entries = readonly (Entry | undefined)[]
 
-/** What a call is going to write. */
+/** The pending write of a call. */
 interface Draft {
   readonly basis: Entries
   /** As the function returned them. */
